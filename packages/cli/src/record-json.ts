@@ -5,7 +5,8 @@
  *      "key":"k1","value":"/w==","valueEncoding":"base64","headers":[{"key":"source","value":"web"}]}
  *
  * Bytes that are not UTF-8 are base64, and a field `…Encoding` says so. null is null: as a value it is a
- * tombstone. A decoded key or value is the JSON itself, with a field `…SchemaId`.
+ * tombstone. A decoded key or value is the JSON itself, with a field `…SchemaId`. If it is not decoded
+ * and begins like a schema id, `…SchemaGuid` names that schema, or is null if there is none.
  */
 import { isUtf8 } from 'node:buffer';
 import { errorMessageOf } from '@relevo/base/errors';
@@ -17,6 +18,16 @@ import { CommandError } from './exit-codes.ts';
 
 export type PrintableRecordHeader = readonly [name: string, value: Uint8Array | null];
 
+export type SchemaGuids = Readonly<
+  Partial<Record<RecordKeyOrValuePart, string | null | undefined>>
+>;
+
+export interface ParsedLine extends RecordParsedFromJson {
+  readonly schemaGuids: SchemaGuids;
+  /** Whether the line was read from a topic, and not written by hand. */
+  readonly isExported: boolean;
+}
+
 export interface PrintableRecord {
   readonly topic: string;
   readonly partition: number;
@@ -27,6 +38,7 @@ export interface PrintableRecord {
   readonly headers: readonly PrintableRecordHeader[];
   /** The schema ids of the key and the value, if they were decoded to JSON. Null means JSON without a schema. */
   readonly schemaIds?: Readonly<Partial<Record<RecordKeyOrValuePart, number | null>>>;
+  readonly schemaGuids?: SchemaGuids;
 }
 
 export const recordJsonLine = (record: PrintableRecord): string =>
@@ -51,7 +63,9 @@ function partJson(
 ): Readonly<Record<string, unknown>> {
   const fields = bytesJson(part, record[part]);
   const id = record.schemaIds?.[part];
-  if (id === undefined) return fields;
+  const guid = record.schemaGuids?.[part];
+  if (id === undefined)
+    return guid === undefined ? fields : { ...fields, [`${part}SchemaGuid`]: guid };
   return { [part]: new RawJson(String(fields[part])), [`${part}SchemaId`]: id ?? undefined };
 }
 
@@ -74,7 +88,7 @@ export function parseRecordJson(
   line: Uint8Array,
   lineNumber: number,
   toEncode: readonly RecordKeyOrValuePart[] = [],
-): RecordParsedFromJson | undefined {
+): ParsedLine | undefined {
   const fail = (why: string): CommandError =>
     new CommandError(`line ${lineNumber}: ${escapeControlCharacters(why)}`);
   if (!isUtf8(line)) throw fail('not JSON, because it is not UTF-8 text');
@@ -94,13 +108,29 @@ export function parseRecordJson(
     throw fail(`not JSON (${errorMessageOf(thrown)}); --format json needs one object per line`);
   }
   try {
-    if (typeof parsed === 'object' && parsed !== null)
-      keepJson(parsed as Record<string, unknown>, toEncode);
-    return recordFromJson('the line', parsed, () => text);
+    const fields: Record<string, unknown> = Object(parsed);
+    const schemaGuids = {
+      key: takeGuid(fields, 'keySchemaGuid'),
+      value: takeGuid(fields, 'valueSchemaGuid'),
+    };
+    keepJson(fields, toEncode);
+    return {
+      ...recordFromJson('the line', parsed, () => text),
+      schemaGuids,
+      isExported: 'offset' in fields,
+    };
   } catch (thrown) {
     if (thrown instanceof TypeError) throw fail(thrown.message);
     throw thrown;
   }
+}
+
+function takeGuid(fields: Record<string, unknown>, name: string): SchemaGuids['key'] {
+  const guid = fields[name];
+  if (guid === undefined) return undefined;
+  Reflect.deleteProperty(fields, name);
+  if (guid === null || typeof guid === 'string') return guid;
+  throw new TypeError(`"${name}" must be a string or null`);
 }
 
 const PARTS = [

@@ -32,6 +32,7 @@ import {
   type SchemaDecodeFlags,
 } from '../record-decoder.ts';
 import { compileRecordFormat } from '../record-format.ts';
+import { schemaGuidAdder } from '../schema/exported-ids.ts';
 import { ignoreErrorCode } from '../streams/application.ts';
 import { printParsedTimeOption } from '../time.ts';
 import { durationText, formatCountWithNoun } from '../units.ts';
@@ -131,10 +132,8 @@ async function consume(
   topic: string,
   options: ConsumeOptions,
 ): Promise<void> {
-  const format = compileRecordFormat(
-    options.format ?? (context.out.json ? 'json' : DEFAULT_FORMAT),
-    context.out,
-  );
+  const formatText = options.format ?? (context.out.json ? 'json' : DEFAULT_FORMAT);
+  const format = compileRecordFormat(formatText, context.out);
   const nowMs = Date.now();
   const wanted: ConsumeSelection = {
     topic,
@@ -150,7 +149,14 @@ async function consume(
   const relevo = await (isEndless ? context.waitForCluster() : context.connect(context.signal));
   await checkFromAndUntilFlags(relevo.admin, wanted);
   const decoder = new RecordDecoder(context, options);
-  const writer = new StdoutRecordPrinter(context.out, format, options.max ?? Infinity, decoder);
+  const loadGuids = formatText === 'json' ? schemaGuidAdder(context) : undefined;
+  const writer = new StdoutRecordPrinter(
+    context.out,
+    format,
+    options.max ?? Infinity,
+    decoder,
+    loadGuids,
+  );
   const read: ReadRanges = (ranges) => readRanges(context, relevo, ranges, wanted.isolation);
   let blocked: string | undefined;
   if (options.share !== undefined) {

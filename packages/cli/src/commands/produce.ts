@@ -4,6 +4,7 @@ import { open, stat } from 'node:fs/promises';
 import type { Readable } from 'node:stream';
 import { timestampLooksLikeSeconds } from '@relevo/http-api/time';
 import { Command, Option } from 'commander';
+import { RelevoError } from '@relevo/client';
 import type { Delivery, Producer } from '@relevo/client';
 import { errorMessageOf } from '@relevo/base/errors';
 import { BATCH_BYTES_MAX } from '@relevo/base/limits';
@@ -32,6 +33,7 @@ import { parseRecordJson } from '../record-json.ts';
 import { parseDeliverAt } from '../position.ts';
 import { ProgressTicker } from '../progress.ts';
 import { quantityOptionParser } from '../quantity-options.ts';
+import { ImportedSchemaIds } from '../schema/exported-ids.ts';
 import { WriteReceiptPrinter } from '../write-receipt-printer.ts';
 import { printParsedTimeOption } from '../time.ts';
 import { bytesText, formatCount, durationText, formatCountWithNoun } from '../units.ts';
@@ -54,6 +56,7 @@ interface ProduceOptions extends SchemaEncodeFlags {
   readonly input?: 'text' | 'binary';
   readonly keySeparator?: string;
   readonly samePartitions?: boolean;
+  readonly sameSchemas?: boolean;
   readonly partition?: number;
   readonly header: readonly (readonly [string, string])[];
   readonly compression: Compression;
@@ -98,6 +101,10 @@ export function produceCommand(host: ProcessHost): Command {
         integerOptionParser(0, 2 ** 31 - 1),
       )
       .option('--same-partitions', 'with --format json: write to the partitions given in the input')
+      .option(
+        '--same-schemas',
+        'with --format json: trust that schema ids in the input mean the same in this cluster',
+      )
       .option('-H, --header <key=value>', 'header for every record; may be repeated', header, [])
       .option(
         '--deliver-at <when>',
@@ -176,7 +183,8 @@ async function produce(
     ...given,
     file: expandHomeInPathOption(given.file ?? '-', context.host.env),
   };
-  const parse = recordParser(topic, options, encoders);
+  const schemaIds = new ImportedSchemaIds(context, topic);
+  const parse = recordParser(topic, options, encoders, schemaIds);
   const recordOf = delayed(context.out, withIds(parse, options), options.deliverAt);
   const receipts = options.receipts === true ? new WriteReceiptPrinter(context.out) : undefined;
   if (receipts && options.acks === 'none')
@@ -186,7 +194,7 @@ async function produce(
     const lines = new InputLines(expectedOf(options), { refusesCr: !isJson });
     return isJson && options.keySeparator === undefined ? new JsonItems(lines, parse) : lines;
   };
-  if (!isStdin(options.file)) await checkFile(options.file, splitterOf(), parse);
+  if (!isStdin(options.file)) await checkFile(options.file, splitterOf(), parse, schemaIds);
   // The password prompt must come before the prompt for records.
   await context.security();
   const input = await openInput(context, options.file);
@@ -223,10 +231,12 @@ async function produce(
   }).start();
   const splitter = splitterOf();
   let unread: Error | null = null;
-  const send = (line: Uint8Array): boolean => {
+  const send = (line: Uint8Array): boolean | Promise<boolean> => {
     tally.bytes += line.length;
     const record = recordOf(line, splitter.lines);
-    return record === undefined || enqueue(producer, record, splitter);
+    if (record === undefined) return true;
+    if (!schemaIds.hasUnchecked) return enqueue(producer, record, splitter);
+    return schemaIds.check().then(() => enqueue(producer, record, splitter));
   };
   // Soon after Ctrl-C, force the producer to close, so that pending sends cannot block the exit.
   let closing: NodeJS.Timeout | undefined;
@@ -292,6 +302,7 @@ function recordParser(
   topic: string,
   options: ProduceOptions,
   encoders: RecordSchemaEncoders,
+  schemaIds: ImportedSchemaIds,
 ): RecordParser {
   const { partition, header: added } = options;
   const separator = separatorOf(options.keySeparator);
@@ -320,6 +331,7 @@ function recordParser(
   return (line, lineNumber) => {
     const given = parseRecordJson(line, lineNumber, toEncode);
     if (given === undefined) return undefined;
+    if (options.sameSchemas !== true) schemaIds.add(given, lineNumber);
     const record = encodeLineWithSchemas(given, encoders, lineNumber);
     // The parser has refused a timestamp in seconds, so a time in January 1970 is meant.
     const { timestamp: ms } = record;
@@ -343,7 +355,12 @@ const expectedOf = ({ input, format, keySeparator }: ProduceOptions): StdinTextO
   input ?? (format === 'json' || keySeparator !== undefined ? 'text' : 'either');
 
 /** Parses a small file up front, so that nothing is sent if a line is invalid. I/O errors are ignored here. */
-async function checkFile(file: string, lines: InputSplitter, parse: RecordParser): Promise<void> {
+async function checkFile(
+  file: string,
+  lines: InputSplitter,
+  parse: RecordParser,
+  schemaIds: ImportedSchemaIds,
+): Promise<void> {
   try {
     const found = await stat(file);
     if (!found.isFile() || found.size > CHECKED_BYTES_MAX) return;
@@ -351,9 +368,11 @@ async function checkFile(file: string, lines: InputSplitter, parse: RecordParser
       for (const line of lines.push(chunk)) parse(line, lines.lines);
     }
     for (const line of lines.end()) parse(line, lines.lines);
+    await schemaIds.check();
   } catch (thrown) {
     if (thrown instanceof CommandError)
       throw new CommandError(`${thrown.message}; no records were sent`);
+    if (thrown instanceof RelevoError) throw thrown;
   }
 }
 
@@ -366,7 +385,7 @@ function separatorOf(text: string | undefined): Uint8Array | undefined {
 
 interface Sink {
   /** Sends one line. If it returns false, wait for `drained` before sending more. */
-  readonly send: (line: Uint8Array) => boolean;
+  readonly send: (line: Uint8Array) => boolean | Promise<boolean>;
   readonly drained: () => Promise<void>;
   readonly receipts: WriteReceiptPrinter | undefined;
   /** Whether reading should stop, because the user has interrupted or a record has failed. */
@@ -377,13 +396,14 @@ interface Sink {
 async function sendLines(input: Readable, splitter: InputSplitter, sink: Sink): Promise<void> {
   for await (const chunk of input) {
     for (const line of splitter.push(chunk)) {
-      if (!sink.send(line)) await sink.drained();
+      const hasRoom = sink.send(line);
+      if (hasRoom !== true && !(await hasRoom)) await sink.drained();
       if (sink.isHalted()) return;
     }
     await sink.receipts?.ready;
   }
   for (const line of splitter.end()) {
-    if (!sink.send(line)) await sink.drained();
+    if (!(await sink.send(line))) await sink.drained();
     if (sink.isHalted()) return;
   }
 }

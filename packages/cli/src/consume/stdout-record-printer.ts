@@ -2,6 +2,7 @@ import type { ConsumedRecord } from '@relevo/client';
 import type { CliOutput } from '../cli-output.ts';
 import type { RecordDecoder } from '../record-decoder.ts';
 import type { RecordFormat } from '../record-format.ts';
+import type { schemaGuidAdder } from '../schema/exported-ids.ts';
 
 export type UndecodedConsumedRecord = ConsumedRecord<Buffer | null, Buffer | null>;
 
@@ -13,6 +14,7 @@ export class StdoutRecordPrinter {
   records = 0;
   readonly #format: RecordFormat;
   readonly #decoder: RecordDecoder;
+  readonly #loadGuids: ReturnType<typeof schemaGuidAdder> | undefined;
   readonly #out: CliOutput;
   readonly #max: number;
   #parts: Uint8Array[] = [];
@@ -21,10 +23,17 @@ export class StdoutRecordPrinter {
   /** Resolves when the latest background flush to stdout is done. Further records wait for it. */
   #written: Promise<void> = Promise.resolve();
 
-  constructor(out: CliOutput, format: RecordFormat, max: number, decoder: RecordDecoder) {
+  constructor(
+    out: CliOutput,
+    format: RecordFormat,
+    max: number,
+    decoder: RecordDecoder,
+    loadGuids?: ReturnType<typeof schemaGuidAdder>,
+  ) {
     this.#out = out;
     this.#format = format;
     this.#decoder = decoder;
+    this.#loadGuids = loadGuids;
     this.#max = max;
   }
 
@@ -38,7 +47,8 @@ export class StdoutRecordPrinter {
     records: readonly UndecodedConsumedRecord[],
   ): Promise<(record: UndecodedConsumedRecord) => Uint8Array> {
     const decode = await this.#decoder.load(records);
-    return (record) => this.#format(decode(record));
+    const addGuids = await this.#loadGuids?.(records);
+    return (record) => this.#format(addGuids ? addGuids(decode(record)) : decode(record));
   }
 
   async write(records: readonly UndecodedConsumedRecord[]): Promise<void> {
