@@ -21,8 +21,11 @@ import {
 import type { OffsetLookupDeps } from '../offset-lookup.ts';
 import type { CoordinatorLink } from './coordinator-link.ts';
 
-/** How long to wait for other members to commit their start offsets. Other kinds of clients may never do so. */
-const OTHERS_WAIT_MS = 5_000;
+/**
+ * How long to wait for other members to commit their start offsets. It is longer than a session, so
+ * that the group replaces a member that hangs. Other kinds of clients may never commit them.
+ */
+const OTHERS_WAIT_MS = 60_000;
 const LOOK_UP_MS = 30_000;
 
 interface GroupStartDeps {
@@ -60,11 +63,11 @@ export async function untilGroupStartOffsetsCommitted(
     if (missing.some((each) => readerOf(each) !== undefined)) return 'no start of this member';
     giveUpMs ??= ports.clock.monotonicMs() + OTHERS_WAIT_MS;
     if (ports.clock.monotonicMs() < giveUpMs) return 'no start of another member';
-    ports.logger.warn(
-      "other members have not committed where they start, so records that are sent now may be skipped; from: 'earliest' avoids that",
-      { group, partitions: missing.map(nameOf) },
+    throw new RelevoError(
+      'INVALID_ARGUMENT',
+      `other members of group "${group}" have not committed where they start in ${missing.map(nameOf).join(', ')}, ` +
+        "so with from: 'latest' it could skip records that are sent now; let them commit, or use from: 'earliest'",
     );
-    return undefined;
   });
 }
 

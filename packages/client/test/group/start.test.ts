@@ -6,12 +6,16 @@ import type { GroupWorld, Instance } from './group-world.ts';
 /** Its requests take so long that a writer overtakes them. */
 async function distant(scene: GroupWorld, name: string): Promise<Instance> {
   const instance = await scene.instance(name, { from: 'latest' });
+  delay(scene, name, 200);
+  return instance;
+}
+
+function delay(scene: GroupWorld, name: string, minMs: number): void {
   const { network } = scene.world;
   for (const host of scene.cluster.hosts) {
     const link = network.link(network.host(name), network.host(host));
-    link.profile = { ...link.profile, minMs: 200 };
+    link.profile = { ...link.profile, minMs };
   }
-  return instance;
 }
 
 async function expectAllRead(scene: GroupWorld, instances: readonly Instance[]): Promise<void> {
@@ -40,6 +44,32 @@ test(
     await b.consumer.start();
     await expectAllRead(scene, [a, b]);
   }),
+);
+
+test(
+  'also in the partitions of a member that hangs before it has started',
+  groupScenario(async (scene) => {
+    const [a, b] = [await distant(scene, 'a'), await scene.instance('b', { from: 'latest' })];
+    void outcomeOf(a.consumer.start());
+    await scene.untilAssigned([a], 4);
+    delay(scene, 'a', 3_600_000);
+    await b.consumer.start();
+    await expectAllRead(scene, [b]);
+  }),
+);
+
+test(
+  'start fails if another member stays in the group without committing its start',
+  groupScenario(
+    async (scene) => {
+      const [a, b] = [await distant(scene, 'a'), await scene.instance('b', { from: 'latest' })];
+      void outcomeOf(a.consumer.start());
+      await scene.untilAssigned([a], 4);
+      delay(scene, 'a', 3_600_000);
+      await expect(b.consumer.start()).rejects.toThrow('have not committed where they start');
+    },
+    { settings: { 'group.consumer.session.timeout.ms': '300000' } },
+  ),
 );
 
 test(
