@@ -16,7 +16,7 @@ import { RelevoError } from '@relevo/client-connection/errors';
 declare const JSON: typeof globalThis.JSON & { rawJSON(text: string): unknown };
 
 /** Gives a part of a value a form that JSON can hold, or returns it. `part` is the result of `original.toJSON()`, if any. */
-export type JsonConverter = (part: unknown, original: unknown) => unknown;
+type JsonConverter = (part: unknown, original: unknown) => unknown;
 
 /** A deeper value may have a cycle, which `JSON.stringify` reports. */
 const WALK_DEPTH_MAX = 50;
@@ -96,7 +96,7 @@ function hasPlainMembers(value: object, depth: number): boolean {
     for (let at = 0; at < value.length; at++) if (!isPlainData(value[at], depth)) return false;
     return true;
   }
-  if (value.constructor !== Object) return value instanceof Date && !Number.isNaN(value.getTime());
+  if (value.constructor !== Object) return types.isDate(value) && !Number.isNaN(value.getTime());
   const fields = value as Record<string, unknown>;
   for (const name in fields) {
     const item = fields[name];

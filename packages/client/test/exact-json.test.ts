@@ -72,12 +72,12 @@ test('toJSON, public fields, omitted undefined and long decimals are as in JavaS
   ]);
 });
 
-test('each number that is written is read back', () => {
+test('each number that is written is read back', async () => {
   const numbers = fc.oneof(
     fc.double({ noNaN: true, noDefaultInfinity: true }),
     fc.bigInt({ min: -(2n ** 72n), max: 2n ** 72n }).map(Number),
   );
-  fc.assert(
+  await fc.assert(
     fc.property(numbers, (n) => {
       expect(read(String(json.serialize({ n })))).toEqual({ n: n + 0 });
     }),

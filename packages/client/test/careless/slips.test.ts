@@ -13,7 +13,7 @@ const COMPACT = { 'cleanup.policy': 'compact' };
 const order: Record<string, string> = { total: '5' };
 
 async function recordsOf(client: Relevo, topic: string, count: number) {
-  await using consumer = client.consumer({ topics: [topic], from: 'earliest' });
+  const consumer = client.consumer({ topics: [topic], from: 'earliest' });
   const records: ConsumedRecord[] = [];
   for await (const record of consumer) if (records.push(record) === count) break;
   return records;
@@ -72,7 +72,7 @@ test(
     await producer.send(upTo(12).map((n) => ({ topic: 'three', key: `k${n}`, value: 'a' })));
     const typed = defineTopic('typed', { key: z.string(), value: serializers.bytes });
     const own = client.producer({ partitioner: () => 3 });
-    const refusals: string[] = [];
+    const refusals: unknown[] = [];
     for (const record of await recordsOf(client, 'three', 12)) {
       const { key, partition } = record;
       expect(await producer.send({ ...record, topic: 'same' })).toMatchObject({ partition });
@@ -83,7 +83,7 @@ test(
         const right = await producer.send({ ...forward, partition: undefined } as never);
         const outcome = await producer.send([forward] as never).catch(String);
         if (right.partition === partition) expect(outcome).toMatchObject([{ partition }]);
-        else refusals.push(String(outcome));
+        else refusals.push(outcome);
       }
       await expect(own.send({ ...record, topic: 'four' })).rejects.toThrow(
         'belongs in partition 3',

@@ -5,8 +5,7 @@
 import { applyStoreSerializer, applyStoreDeserializer } from '../codec.ts';
 import type { StateStoreCodec } from '../codec.ts';
 import { eventWithMappedValue } from '../constants.ts';
-import { recordKeyToText } from '../values.ts';
-import { checkedRow } from '../values.ts';
+import { checkedRow, recordKeyToText } from '../values.ts';
 import type { Aggregation, CombineValues } from './aggregation.ts';
 import {
   createResultEvent,
