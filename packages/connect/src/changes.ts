@@ -121,30 +121,24 @@ export function mayHaveDebeziumPlaceholderKey(
  */
 export class PreviousRowKeyFinder {
   readonly #logger: ClientLogger;
-  #hasWarned = false;
   #hasSeenStandIn = false;
 
   constructor(logger: ClientLogger) {
     this.#logger = logger;
   }
 
+  /** Throws a RefusedError for an update that may leave the old row behind. */
   of(
     change: SinkRowChange,
     columns: readonly string[],
     { knowsOwners }: { readonly knowsOwners?: boolean } = {},
   ): Fields | undefined {
-    const { record, op, before } = change;
+    const { record, op, before, row } = change;
     if (op !== 'u' && op !== 'd') return undefined;
     const names = keyNames(record);
     const fillsColumn = record.key !== null && names.length === 0 && columns.length === 1;
     if (fillsColumn || !exceeds(columns, names)) return undefined;
     const isOther = exceeds(names, columns);
-    if (isOther && !knowsOwners)
-      return this.#warn(
-        columns,
-        "made of other columns than the records'",
-        "add those of the records' key to it",
-      );
     // Debezium sends 0 for a key column whose old value PostgreSQL did not log, and we would then
     // delete by the wrong key. But the key could really be 0, so only warn.
     if (!isOther && !this.#hasSeenStandIn && mayHaveDebeziumPlaceholderKey(change, columns)) {
@@ -154,27 +148,19 @@ export class PreviousRowKeyFinder {
       });
     }
     const old = new Map(Object.entries(isObject(before) ? before : {}));
-    if (
-      columns.every(
-        (name) => (old.get(name) ?? DEBEZIUM_UNAVAILABLE_VALUE) !== DEBEZIUM_UNAVAILABLE_VALUE,
-      )
-    )
-      return Object.fromEntries(columns.map((name) => [name, old.get(name)]));
-    return this.#warn(
-      columns,
-      `${isOther ? 'other' : 'wider'} than the records', and "before" lacks its columns`,
-      'give the source table REPLICA IDENTITY FULL',
+    const isComplete = columns.every(
+      (name) => (old.get(name) ?? DEBEZIUM_UNAVAILABLE_VALUE) !== DEBEZIUM_UNAVAILABLE_VALUE,
     );
-  }
-
-  #warn(columns: readonly string[], problem: string, advice: string): undefined {
-    if (!this.#hasWarned)
-      this.#logger.warn(
-        `the target's key is ${problem}, so an update of one of them leaves the old row behind; ${advice}`,
-        { key: columns.join(', ') },
-      );
-    this.#hasWarned = true;
-    return undefined;
+    const earlier = Object.fromEntries(columns.map((name) => [name, old.get(name)]));
+    if (isComplete && (!isOther || knowsOwners)) return earlier;
+    // The caller refuses a deletion, for the columns that its key lacks.
+    if (row === null || (isComplete && !changesRowKeyColumns(row, earlier))) return undefined;
+    const key = `the target's key (${columns.join(', ')})`;
+    throw new RefusedError(
+      isComplete
+        ? `it changes ${key}, which would leave the old row behind; add the columns of the record's key to the target's`
+        : `"before" lacks columns of ${key}, so this update could leave the old row behind; give the source table REPLICA IDENTITY FULL. If those columns never change, add them to the record's key with a transform`,
+    );
   }
 }
 

@@ -10,17 +10,20 @@ import { FatalError, isFatalConnectorError } from './errors.ts';
 import type { Pipeline, SinkPipeline } from './pipeline/pipeline.ts';
 import { readSourceConnectorPositions } from './read-positions.ts';
 import { undefinedIfNotFound } from './status.ts';
+import { hasInheritedPositions } from './targets/inherited.ts';
 import { inspectSinkDatabase, readPipelineState } from './targets/review.ts';
 import { pipelineDatabaseOf, builtInConnectorWithTargetsOf } from './targets/pipeline-targets.ts';
 import type { PipelineResetPlan } from './targets/targets.ts';
 
 const LOOK_UP_MS = 60_000;
+const INHERITED =
+  'its topics are a mirrored or restored copy, so what it has stored in the other system may belong to a pipeline of another cluster. If no pipeline needs that, add --drop-unrecorded';
 
 /**
  * Deletes a pipeline's stored progress, closes its connector, and lists what was deleted. Without
  * `execute`, it is a dry run. Rejects with a FatalError, for example if workers are still running.
- * A replication slot or offsets that this cluster has no record of may belong to another cluster,
- * so they are deleted only with `dropUnrecorded`.
+ * A replication slot or offsets that this cluster has no record of, or only a restored or mirrored
+ * one, may belong to another cluster, so they are deleted only with `dropUnrecorded`.
  */
 export async function resetPipeline(
   relevo: Relevo,
@@ -65,35 +68,38 @@ async function planOf(
   const { id, kind, connector } = pipeline;
   const signal = AbortSignal.timeout(LOOK_UP_MS);
   const targeted = builtInConnectorWithTargetsOf(pipeline);
-  const deletes = connector.reset === undefined ? [] : [`the positions of ${id} in ${kind}`];
+  if (connector.reset === undefined) return { deletes: [], execute: async () => undefined };
+  const deletes = [`the positions of ${id} in ${kind}`];
+  const isInherited = await hasInheritedPositions(relevo.admin, pipeline);
   if (targeted?.planReset !== undefined) {
-    const positions = await readSourceConnectorPositions(relevo, id, signal);
+    const positions = isInherited
+      ? new Map()
+      : await readSourceConnectorPositions(relevo, id, signal);
     const plan = await targeted.planReset(positions, { dropUnrecorded });
     return { ...plan, deletes: [...deletes, ...plan.deletes] };
   }
-  if (
-    pipeline.direction === 'sink' &&
-    pipelineDatabaseOf(pipeline) !== undefined &&
-    !dropUnrecorded
-  )
-    await requireOwnOffsets(relevo, pipeline, signal);
-  return {
-    deletes,
-    execute: async () => connector.reset?.(),
-  };
+  if (!dropUnrecorded) {
+    if (pipeline.direction === 'sink' && pipelineDatabaseOf(pipeline) !== undefined)
+      await requireOwnOffsets(relevo, pipeline, isInherited, signal);
+    else if (isInherited) throw new Error(INHERITED);
+  }
+  return { deletes, execute: async () => connector.reset?.() };
 }
 
 /** Throws if the sink's database has offsets under its name, but none that this cluster can account for. */
 async function requireOwnOffsets(
   relevo: Relevo,
   pipeline: SinkPipeline,
+  isInherited: boolean,
   signal: AbortSignal,
 ): Promise<void> {
   const found = await inspectSinkDatabase(pipeline, signal).catch((error: unknown) => {
     // A sink whose table is gone can be reset. A missing right fails the deletion too.
     if (!isFatalConnectorError(error)) throw error;
   });
-  if (!found || found.topicIds.length === 0) return;
+  if (found?.topicIds.length === 0) return;
+  if (isInherited) throw new Error(INHERITED);
+  if (!found) return;
   const { binding } = await readPipelineState(relevo, pipeline, signal);
   if (binding?.database?.id === found.id) return;
   for (const topic of pipeline.topics) {

@@ -2,8 +2,9 @@ import { spawnSync } from 'node:child_process';
 import { mkdirSync, mkdtempSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
-import { loadPipelines, pipelineTemplate } from '@relevo/connect';
+import { createPipeline, loadPipelines, pipelineTemplate } from '@relevo/connect';
 import { SINK_KINDS, SOURCE_KINDS } from '../src/pipeline/kinds.ts';
+import { pipelineWorkerMemberName } from '../src/targets/review.ts';
 import { buildSync } from 'esbuild';
 import { afterAll, expect, test } from 'vitest';
 
@@ -13,6 +14,7 @@ writeFileSync(join(directory, 'saved'), '\uFEFFhunter2\r\n');
 writeFileSync(
   join(directory, 'own.cjs'),
   `exports.source = (settings) => ({ settings, read() {} });
+   exports.sink = () => ({ convert() {}, open() {} });
    exports.careless = (settings) => { throw new Error(JSON.stringify(settings)); };`,
 );
 const HEAD = 'name: shop\nsource:\n  kind: ./own.cjs#source\n';
@@ -68,6 +70,8 @@ test.each([
   '  login: ${DB_PASSWORD}',
   '  login: ${file:saved}',
   '  url: postgres://me:hunter2@localhost/shop',
+  '  url: postgres://app@corp:hunter2@localhost/shop',
+  '  url: postgres://me:hunter2/#@localhost/shop',
   '  url: https://localhost/?a=1&api_key=hunter2',
   '  headers: { Authorization: Bearer hunter2 }',
   '  credentials: { value: hunter2 }',
@@ -90,6 +94,56 @@ test('logs and the status have no secrets', async () => {
   logger.warn('hunter2', { error: new Error('hunter%32'), nested: { text: 'hunter2' } });
   expect(lines).toEqual([['***', { pipeline: 'shop', error: '***', nested: '{"text":"***"}' }]]);
   expect(logger.lastProblem.message).toBe('***; error: ***; nested: {"text":"***"}');
+});
+
+test('a password is masked in a URL that has another @', async () => {
+  const [{ logger }] = await load(`${HEAD}  url: db://me:hunter2@localhost?user=app@corp`);
+  expect(logger.describe(new Error('not hunter2'))).toBe('not ***');
+});
+
+test.each([
+  ['postgres', { table: 't', url: 'postgres://me:PASSWORD@host/PLACE?user=app@corp' }],
+  ['postgres', { table: 't', url: 'postgres:///shop?host=PLACE&password=PASSWORD' }],
+  ['postgres', { table: 't', url: 'postgres://PLACE:PASSWORD@pooler/shop' }],
+  ['postgres', { table: 't', url: 'postgres://host/shop?options=-c search_path%3DPLACE' }],
+  ['mongodb', { database: 'shop', url: 'mongodb://me:PASSWORD@PLACE:1,b:2/?appName=app@corp' }],
+  ['mongodb', { database: 'shop', url: 'mongodb+srv://me:PASSWORD@PLACE.b.test/?appName=a@b' }],
+  ['s3', { bucket: 'shop', endpoint: 'http://me:PASSWORD@PLACE' }],
+  ['hdfs', { path: '/shop', url: 'http://PLACE:9870', delegationToken: 'PASSWORD' }],
+  ['./own.cjs#sink', { url: 'db://me:PASSWORD@host:1/PLACE?user=app@corp' }],
+  ['./own.cjs#sink', { url: 'db://host:1/PLACE?user=app@corp&token=PASSWORD' }],
+  ['./own.cjs#sink', { url: '${file:PLACE-PASSWORD}' }],
+])('workers of %s tell places apart, but not passwords: %j', async (kind, settings) => {
+  const nameOf = async (place, password) => {
+    writeFileSync(join(directory, `${place}-${password}`), `db://me:${password}@${place}`);
+    const text = JSON.stringify(settings).replace('PLACE', place).replace('PASSWORD', password);
+    const sink = { kind, ...JSON.parse(text) };
+    const pipeline = await createPipeline({ name: 'shop', topics: 'shop', sink }, directory);
+    await pipeline.connector.close?.();
+    return pipelineWorkerMemberName(pipeline, 0);
+  };
+  expect(await nameOf('one', 'hunter2')).not.toBe(await nameOf('two', 'hunter2'));
+  expect(await nameOf('one', 'hunter2')).toBe(await nameOf('one', 'hunter3'));
+});
+
+test('numbers and switches may come from variables', async () => {
+  const file = `name: shop
+partitions: \${ONE}
+keyPartitions: \${ONE}
+source:
+  kind: files
+  paths: app.log
+  skipLines: "\${SKIP}"
+  follow: \${OFF}
+  flushAfter: \${ONE}
+  maxEntrySize: \${SIZE}`;
+  const loadWith = (SKIP) =>
+    load(file, { environment: { SKIP, ONE: '1', OFF: 'false', SIZE: '2048' } });
+  for (const skip of ['0', '2'])
+    expect(await loadWith(skip)).toMatchObject([{ partitions: 1, keyPartitions: 1 }]);
+  for (const skip of ['-1', '0.5', ' ', 'none'])
+    await expect(loadWith(skip)).rejects.toThrow('skipLines: use a whole number from 0');
+  await expect(load(`${HEAD}partitions: true`)).rejects.toThrow('use a whole number from 1');
 });
 
 test.each(['relevo/connect', '@relevo/connect'])(

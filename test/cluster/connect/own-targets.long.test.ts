@@ -100,3 +100,33 @@ test("a custom connector's setting warns, its password does not, and neither is 
   expect(logged(/targets have changed: it writes with the setting file/)()).toBe(true);
   expect(await storedBy('own')).not.toMatch(/hunter|\.txt/);
 });
+
+test('of two custom connectors with one name and other settings, the later one stands by', async () => {
+  writeFileSync(
+    join(stage.directory, 'twin.mjs'),
+    'export default ({ add }) => ({ convert: () => 1, open: () => ({ write: (rows) => add(rows.length) }) });',
+  );
+  const counts = { a: 0, b: 0 };
+  const twin = (database, password) => ({
+    name: 'twin',
+    topics: 'twin',
+    sink: {
+      kind: './twin.mjs',
+      url: `db://me:${password}@localhost/${database}?user=app@corp`,
+      add: (count) => void (counts[database] += count),
+    },
+  });
+  await writeRows(stage, 'twin', 0, 40);
+  const first = await stage.start(twin('a', 'hunter2'));
+  await reaches(first, () => counts, { a: 40, b: 0 });
+  expect(await findingsOf(stage, twin('a', 'hunter3'), 'warning')).not.toMatch(/targets|stands by/);
+  expect(await findingsOf(stage, twin('b', 'hunter2'), 'warning')).toContain('stands by');
+  const second = await stage.start(twin('b', 'hunter2'));
+  await reaches(second, logged(/stands by.*"twin"/), true);
+  await writeRows(stage, 'twin', 40, 80);
+  await reaches(first, () => counts, { a: 80, b: 0 });
+  await first.stop();
+  await writeRows(stage, 'twin', 80, 84);
+  await reaches(second, () => counts, { a: 80, b: 4 });
+  expect((await storedBy('twin')) + stage.lines.join()).not.toMatch(/hunter[23]@/);
+});

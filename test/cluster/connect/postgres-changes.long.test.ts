@@ -271,7 +271,7 @@ describe.skipIf(postgresPrograms() === undefined)('a PostgreSQL source', () => {
   });
 
   test.each(['missing', 'foreign'])(
-    'a sink goes on with a warning if its table of owners is %s',
+    'a sink refuses to delete or move a row if its table of owners is %s',
     async (kind) => {
       const name = `${kind}_notes`;
       await sql(`CREATE TABLE ${name} (id int, email text PRIMARY KEY); CREATE ROLE ${name} LOGIN;
@@ -289,7 +289,8 @@ describe.skipIf(postgresPrograms() === undefined)('a PostgreSQL source', () => {
           signal,
         });
         return (op: string, lsn: number) => {
-          const [before, after] = op === 'd' ? [row, null] : [null, row];
+          const moved = { ...row, email: 'b' };
+          const [before, after] = { c: [null, row], u: [row, moved], d: [row, null] }[op];
           const value = encode({
             op,
             before,
@@ -308,6 +309,7 @@ describe.skipIf(postgresPrograms() === undefined)('a PostgreSQL source', () => {
       await write('c', 2);
       expect(await rowsOf(name)).toEqual([row]);
       expect(stage.lines.join()).toContain(`${kind}_offsets_owners TO ${name}`);
+      await expect(write('u', 3)).rejects.toThrow('let an administrator run');
       const refusal = await write('d', 3).catch((error) => error);
       await sql(refusal.message.split('run: ')[1]);
       await write('d', 3);

@@ -114,6 +114,58 @@ describe.skipIf(postgresPrograms() === undefined)('PostgreSQL', () => {
     },
   );
 
+  test('a URL that ends in ?user=app@corp tells its database from another', async () => {
+    await sql('CREATE ROLE "app@corp" SUPERUSER LOGIN');
+    const fileOf = (isElsewhere) => sink('corp', { url: `${url(isElsewhere)}?user=app@corp` });
+    await Promise.all([create('corp'), create('corp', true), writeRows(stage, 'corp', 0, 10)]);
+    const original = await stage.start(fileOf(false));
+    await reaches(original, () => count('corp'), 10);
+    await reaches(
+      original,
+      async () => (await findingsOf(stage, fileOf(true), 'failed')) !== '',
+      true,
+    );
+    const accepted = await expectRefusal(stage, fileOf(true), /database is new/);
+    expect(await findingsOf(stage, accepted, 'warning')).toContain('stands by');
+    const moved = await stage.start(accepted);
+    await reaches(moved, hasLogged(/stands by.*"corp"/), true);
+    await writeRows(stage, 'corp', 10, 110);
+    await reaches(original, () => count('corp'), 110);
+    await original.stop();
+    await writeRows(stage, 'corp', 110, 114);
+    await reaches(moved, () => count('corp', true), 4);
+  });
+
+  test('an edited outboxPrefix is refused, so that the old one can deliver its events', async () => {
+    const fileOf = (outboxPrefix) => ({
+      name: 'events',
+      topic: 'events',
+      source: { kind: 'postgres', url: url(), outboxPrefix },
+    });
+    const emit = (prefix) =>
+      sql(`SELECT pg_logical_emit_message(true, '${prefix}', '{"aggregatetype":"a","payload":1}')`);
+    const first = await stage.start(fileOf('old'));
+    await until('the stream', () => first.statuses.at(-1)?.position?.startsWith('LSN'));
+    await first.stop();
+    await emit('old');
+    const accepted = await expectRefusal(
+      stage,
+      fileOf('new'),
+      /reads the outbox prefix new in place of the outbox prefix old/,
+    );
+    await capture(fileOf('old'), 1);
+    await emit('new');
+    await capture(accepted, 2);
+
+    // Release 0.5 stored no prefix among the targets.
+    const targets = [{ role: 'writes', kind: 'topic', name: 'events' }];
+    const value = JSON.stringify({ version: 100, id: 'earlier', targets });
+    await stage.write('events.connect-status', [{ key: 'targets/earlier', value }]);
+    await emit('new');
+    await capture(fileOf('new'), 3);
+    await expectRefusal(stage, fileOf('newer'), /in place of the outbox prefix new\b/);
+  });
+
   test("a source's topic or table cannot be replaced in silence, and an added table warns", async () => {
     await sql(`CREATE TABLE fed (id int PRIMARY KEY); CREATE TABLE fed_2 (LIKE fed INCLUDING ALL);
       INSERT INTO fed VALUES (1), (2)`);

@@ -113,21 +113,30 @@ export async function expectWiderKeyToWork(stage, target: Target) {
   const emails = columnOf(target, 'wide', 'email');
   const [removal, tombstone] = deletion(2, { email: 'b' });
   const move = keyed(3, envelope('u', 1, { id: 3, email: 'new' }, { id: 3, email: 'c' }));
-  const inserts = ['a', 'b', 'c'].map((email, at) => put(at + 1, { email }));
+  const insert = (id, email) => keyed(id, envelope('c', 1, { id, email }));
+  const inserts = ['a', 'b', 'c'].map((email, at) => insert(at + 1, email));
   await stage.write(
     'wide',
-    [...inserts, ...deletion(1, { email: 'a' }), move, put(5, { email: 'e' }), removal],
+    [...inserts, ...deletion(1, { email: 'a' }), move, insert(5, 'e'), removal],
     3,
   );
   const first = await stage.start(target.sink('wide'));
   await reaches(first, emails, ['new', 'e']);
   await first.stop();
-  await stage.write('wide', [tombstone, put(8, { email: 'h' })]);
+  await stage.write('wide', [tombstone, insert(8, 'h')]);
   const second = await stage.start(target.sink('wide'));
   await reaches(second, emails, ['new', 'e', 'h']);
   await stage.write('wide', deletion(8, { email: null }));
   await expect(second.ended).rejects.toThrow('REPLICA IDENTITY FULL');
-  expect(stage.lines.join()).toContain('leaves the old row behind');
+
+  // Without "before", an update of the email would add a second row for the id.
+  await stage.write('wide-updates', [put(5, { email: 'changed' })], 3);
+  const updates = { ...target.sink('wide'), name: 'wide-updates', topics: 'wide-updates' };
+  const third = await stage.start(updates);
+  await expect(reaches(third, async () => (await emails()).length, 4)).rejects.toThrow(
+    /old row behind.*REPLICA IDENTITY FULL.*transform/,
+  );
+  expect(await emails()).toEqual(['new', 'e', 'h']);
 }
 
 export function uniqueIndexTests(test, stage, target: Target) {

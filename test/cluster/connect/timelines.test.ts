@@ -3,7 +3,7 @@ import { once } from 'node:events';
 import { appendFileSync, readFileSync, readdirSync } from 'node:fs';
 import { createServer } from 'node:http';
 import { join } from 'node:path';
-import { verifyPipeline } from '@relevo/connect';
+import { resetPipeline, verifyPipeline } from '@relevo/connect';
 import { DEAD_LETTER_HEADERS } from '@relevo/domain/queue-headers';
 import { streams, tumbling } from '@relevo/streams';
 import { describe, expect, onTestFinished, test } from 'vitest';
@@ -123,6 +123,39 @@ describe.skipIf(postgresPrograms() === undefined)('PostgreSQL', () => {
     await reaches(idsIn('child'), [0, 1]);
   });
 
+  const reset = async (site, document, options = {}) =>
+    resetPipeline(site.relevo, await site.pipeline(document), { execute: true, ...options });
+
+  test('a reset at a copy leaves the slot and the offsets to the original', async () => {
+    const from = { ...source('spared'), topic: 'spared' };
+    const to = { ...sink('spared_out'), topics: 'spared' };
+    await sql(`CREATE TABLE spared (id int PRIMARY KEY); CREATE TABLE spared_out (LIKE spared INCLUDING ALL);
+      INSERT INTO spared VALUES (1)`);
+    const runOld = async (ids) => {
+      const workers = [await old.start(from)];
+      await old.read('spared', 1);
+      workers.push(await old.start(to));
+      await reaches(idsIn('spared_out'), ids);
+      for (const worker of workers) await worker.stop();
+    };
+    const expectRefusals = async () => {
+      for (const document of [from, to])
+        await expect(reset(next, document)).rejects.toThrow(/another cluster.*--drop-unrecorded/);
+    };
+    await runOld([1]);
+    const { promote } = await mirror('spared');
+    await expectRefusals();
+    await promote();
+    await expectRefusals();
+    // With a slot of its own, the copy can start again.
+    await reset(next, { ...from, source: { ...from.source, slot: 'spared_copy' } });
+    await sql('INSERT INTO spared VALUES (2)');
+    await runOld([1, 2]);
+    expect(await reset(next, from, { dropUnrecorded: true })).toContain(
+      'replication slot relevo_spared',
+    );
+  });
+
   test('a source keeps the partitions of its keys at the new site', async () => {
     const document = { ...source('grown'), topic: 'grown', partitions: 1 };
     await sql('CREATE TABLE grown (id int PRIMARY KEY); INSERT INTO grown VALUES (0)');
@@ -154,6 +187,8 @@ describe.skipIf(postgresPrograms() === undefined)('PostgreSQL', () => {
     );
     await second.stop();
     await expect((await old.start(document)).ended).rejects.toThrow('before a failover');
+    await expect(reset(old, document)).rejects.toThrow('--drop-unrecorded');
+    expect(await reset(next, document)).toContain('replication slot relevo_changes');
   });
 });
 

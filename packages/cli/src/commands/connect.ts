@@ -77,7 +77,7 @@ export function connectCommand(host: ProcessHost): Command {
     .option('--execute', 'delete them')
     .option(
       '--drop-unrecorded',
-      'also delete a replication slot or offsets that this cluster has no record of. Another cluster may need them',
+      'also delete a replication slot or offsets that this cluster has no record of, or only a restored or mirrored one. Another cluster may need them',
     )
     .action(commandAction(host, reset));
   connect.commands.slice(1).forEach(withClusterConnectionOptions);

@@ -13,7 +13,6 @@ import type { ConnectorKinds } from './kinds.ts';
 import { SecretResolver } from './secrets.ts';
 import type { Environment } from './secrets.ts';
 import {
-  attemptCountSetting,
   parseConnectorSettings,
   countSetting,
   oneOrMoreSetting,
@@ -100,7 +99,7 @@ const COMMON = {
   name: z.string().regex(/^[a-z0-9][\w-]{0,47}$/i, 'use up to 48 letters, digits, "_" and "-"'),
   transform: z.string().optional(),
   transformTimeout: timeoutSetting.optional(),
-  transformAttempts: attemptCountSetting.optional(),
+  transformAttempts: countSetting.optional(),
   acceptFork: oneOrMoreSetting(z.string()).optional(),
   acceptChange: z.string().optional(),
   onError: z
@@ -163,7 +162,7 @@ export async function buildPipeline(
       acceptChange: settings.acceptChange,
       settingDigests: settingDigestsOf(
         'source' in settings ? settings.source : settings.sink,
-        secrets.redact,
+        secrets.maskPasswords,
       ),
       logger: context.logger,
       deadLetterTopic: onError === 'stop' ? undefined : onError.deadLetterTopic,

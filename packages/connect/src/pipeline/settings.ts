@@ -1,6 +1,6 @@
 /** Validates settings, which may come as text from the environment. Messages omit values, which may be secrets. */
 import { closestSpelling } from '@relevo/base/closest-spelling';
-import { exampleQuantitiesOf, parseQuantity } from '@relevo/base/quantities';
+import { exampleQuantitiesOf, parseNumber, parseQuantity } from '@relevo/base/quantities';
 import { isTopicName } from '@relevo/base/topic-name';
 import { z } from 'zod';
 import { FatalError } from '../errors.ts';
@@ -41,16 +41,18 @@ const quantity = (unit: 'ms' | 'bytes'): z.ZodType<number> =>
 export const durationSetting: z.ZodType<number> = quantity('ms');
 /** A setting such as `64MiB`, parsed to bytes. */
 export const sizeSetting: z.ZodType<number> = quantity('bytes');
-export const countSetting: z.ZodType<number> = z.coerce.number().int().positive();
+export function wholeNumberSetting(min: number): z.ZodType<number> {
+  const advice = `use a whole number from ${min}`;
+  return z.preprocess(
+    (given) => (typeof given === 'string' ? (parseNumber(given) ?? given) : given),
+    z.int(advice).min(min, advice),
+  );
+}
+export const countSetting: z.ZodType<number> = wholeNumberSetting(1);
 /** A duration for a timer, which would fire at once if it were longer. */
 export const timeoutSetting: z.ZodType<number> = durationSetting.refine(
   (ms) => ms < 2 ** 31,
   'use at most 24d',
-);
-const WHOLE = 'use a whole number from 1';
-export const attemptCountSetting: z.ZodType<number> = z.preprocess(
-  (given) => (typeof given === 'string' ? Number(given) : given),
-  z.int(WHOLE).positive(WHOLE),
 );
 export const booleanSetting: z.ZodType<boolean> = z.union(
   [z.boolean(), z.stringbool()],

@@ -3,7 +3,7 @@
  *
  * | difference                                            | outcome                        |
  * | ----------------------------------------------------- | ------------------------------ |
- * | a table, collection or topic in place of another      | refused, until it is accepted  |
+ * | another table, collection, topic or outbox prefix     | refused, until it is accepted  |
  * | a sink's table or collection was created again        | refused, until it is accepted  |
  * | a sink's database lacks its offsets                   | refused, until it is accepted  |
  * | an addition, a removal, a URL, a path, a setting      | a warning                      |
@@ -36,7 +36,7 @@ export interface StoredPipelineState {
   readonly isHidden: boolean;
   /** Whether a worker has committed a position. */
   readonly hasPosition: boolean;
-  /** Whether a live worker writes to other targets. */
+  /** Whether a live worker writes to other targets, or has other settings for a custom connector. */
   readonly hasRival: boolean;
   /** Whether a live worker connects to its database at another address. */
   readonly hasOtherAddress: boolean;
@@ -55,7 +55,7 @@ export interface PipelineTargetReview {
 }
 
 export const WORKER_STANDBY_MESSAGE =
-  'another worker of this name writes elsewhere, so this one stands by until that one stops; if this file is a copy, give it another "name"';
+  'another worker of this name writes elsewhere or has other settings, so this one stands by until that one stops; if this file is a copy, give it another "name"';
 
 export const statusTopicReadDeniedWarning = ({ id }: Pipeline): string =>
   `an edited table or topic would go unnoticed, because this user may not read "${id + PIPELINE_STATUS_TOPIC_SUFFIX}"`;
@@ -186,13 +186,13 @@ const refusalOf = ({ name }: Pipeline, replaced: readonly string[], token: strin
     'To start again instead, run "relevo connect reset"',
   ].join('. ');
 
-/** The digests of what a worker writes to, and of its database's address. */
+/** The digests of what a worker writes to, and of its database's address. Any setting of a custom connector may name a target. */
 function fingerprintsOf(pipeline: Pipeline): [written: string, address: string] {
-  const written = pipelineTargetsOf(pipeline).filter(
-    ({ role, kind }) => role === 'writes' && kind !== 'setting',
-  );
+  const written = pipelineTargetsOf(pipeline)
+    .filter(({ role, kind }) => role === 'writes' || kind === 'setting')
+    .toSorted((a, b) => (a.name < b.name ? -1 : 1));
   return [
     shortDigest(textOf(written), DIGEST_LENGTH),
-    shortDigest(pipelineDatabaseOf(pipeline)?.address ?? '', DIGEST_LENGTH),
+    shortDigest(pipelineDatabaseOf(pipeline)?.address() ?? '', DIGEST_LENGTH),
   ];
 }

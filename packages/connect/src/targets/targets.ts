@@ -9,7 +9,7 @@ import { isObject } from '../values.ts';
 export interface PipelineResource {
   readonly role: 'reads' | 'writes';
   /** A `setting` belongs to a custom connector, so we cannot tell whether it names a target. */
-  readonly kind: 'table' | 'collection' | 'topic' | 'URL' | 'path' | 'setting';
+  readonly kind: 'table' | 'collection' | 'topic' | 'outbox prefix' | 'URL' | 'path' | 'setting';
   /** The name is stored and shown, so it must not contain a secret. */
   readonly name: string;
 }
@@ -29,8 +29,8 @@ export interface ConnectorWithResources {
   readonly targets: readonly PipelineResource[];
   /** Only for a sink that stores its offsets in a database. */
   readonly database?: {
-    /** Where the sink connects, without a login. One database may have many addresses. */
-    readonly address: string;
+    /** Where the sink connects, as its driver reads that, without a password. One database may have many addresses. */
+    address(): string;
     /** Looks at the database without changing it. `topics` are the sink's input. */
     inspect(topics: readonly string[], signal: AbortSignal): Promise<SinkDatabaseIdentity>;
   };
@@ -54,14 +54,14 @@ export const pipelineResourcesOf = (
 
 /** Whether another name surely means other data. Another URL or path may lead to the same place. */
 export const isResourceIdentifiedByName = ({ kind }: PipelineResource): boolean =>
-  kind === 'table' || kind === 'collection' || kind === 'topic';
+  kind === 'table' || kind === 'collection' || kind === 'topic' || kind === 'outbox prefix';
 
-/** Names a custom connector's settings, without their values. `redact` hides the known secrets, so a new password is no change. */
+/** Names a custom connector's settings, without their values. `mask` hides the passwords, so a new password is no change. */
 export const settingDigestsOf = (
   settings: Readonly<Record<string, unknown>>,
-  redact: (text: string) => string,
+  mask: (text: string) => string,
 ): string[] =>
-  Object.entries(settings).map(([name, value]) => `${name} #${shortDigest(redact(textOf(value)))}`);
+  Object.entries(settings).map(([name, value]) => `${name} #${shortDigest(mask(textOf(value)))}`);
 
 /** A program may pass functions and live objects as settings. They do not count. */
 function textOf(value: unknown): string {
@@ -75,10 +75,6 @@ export function redactedUrlWithPathDigest(url: string): string {
   const { origin, pathname, search } = new URL(url);
   return `${origin}/… #${shortDigest(pathname + search)}`;
 }
-
-/** A database's URL without its login and parameters. */
-export const databaseUrlWithoutLoginOrParams = (url: string): string =>
-  url.replace(/^.*(@|:\/\/)|\?.*/g, '');
 
 /** By default, a digest is long enough to show an edit, and too short to confirm a guessed secret. */
 export const shortDigest = (text: string, length = 4): string =>

@@ -16,9 +16,14 @@ export function source({ postgres }: Outside): Application {
     write: (_site, ids) => postgres.query('INSERT INTO customers SELECT unnest($1::int[])', [ids]),
     run: (site, stopped) => runWorker(site, document, stopped),
     async followAdvice(site, message) {
-      expect(message).toMatch(/slot .* was advanced .* run "relevo connect reset"/);
+      expect(message).toMatch(
+        /slot .* was advanced .* run "relevo connect reset".*--drop-unrecorded/,
+      );
       const pipeline = await pipelineAt(site, document);
-      await site.libraries.connect.resetPipeline(site.relevo, pipeline, { execute: true });
+      await site.libraries.connect.resetPipeline(site.relevo, pipeline, {
+        execute: true,
+        dropUnrecorded: true,
+      });
     },
     async output(site) {
       const changes = await site.read('customers');

@@ -87,7 +87,7 @@ export const create: ConnectorFactory<TableSink & ConnectorWithResources> = (giv
   return {
     targets: pipelineResourcesOf('writes', 'table', [settings.table]),
     database: {
-      address: `${settings.hosts.toSorted().join()} ${settings.keyspace}`,
+      address: () => `${settings.hosts.toSorted().join()} ${settings.keyspace}`,
       inspect: () => table.inspect().catch(table.rethrowExplained),
     },
     tableOptions: { onTruncate },

@@ -3,11 +3,11 @@ import { hostname } from 'node:os';
 import { BATCH_BYTES_MAX } from '@relevo/base/limits';
 import { z } from 'zod';
 import {
-  countSetting,
   durationSetting,
   booleanSetting,
   oneOrMoreSetting,
   sizeSetting,
+  wholeNumberSetting,
 } from '../../pipeline/settings.ts';
 
 export interface FileSourceSettings {
@@ -77,7 +77,7 @@ export const FILE_SOURCE_SETTINGS: z.ZodType<FileSourceSettings> = z
       .toLowerCase()
       .regex(ENCODING, 'use utf-8, utf-16le, utf-16be, windows-125N or iso-8859-N')
       .optional(),
-    skipLines: countSetting.or(z.literal(0)).default(0),
+    skipLines: wholeNumberSetting(0).default(0),
     entryStart: pattern.optional(),
     keepCarriageReturn: booleanSetting.optional(),
     delimiter: z

@@ -3,7 +3,6 @@ import { createHash } from 'node:crypto';
 import { z } from 'zod';
 import type { ConnectorFactory, Sink, SinkRecord } from '../../connector.ts';
 import {
-  attemptCountSetting,
   parseConnectorSettings,
   countSetting,
   oneOrMoreSetting,
@@ -52,7 +51,7 @@ const SETTINGS = z
       .default({}),
     batch: countSetting.optional(),
     timeout: timeoutSetting.default(30_000),
-    attempts: attemptCountSetting.optional(),
+    attempts: countSetting.optional(),
     deliveredStatuses: STATUSES,
     refusedStatuses: STATUSES,
     tls: CONNECTOR_TLS_SETTINGS_SCHEMA.optional(),

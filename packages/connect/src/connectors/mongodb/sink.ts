@@ -8,7 +8,7 @@ import { FatalError } from '../../errors.ts';
 import { parseConnectorSettings, booleanSetting } from '../../pipeline/settings.ts';
 import { CONSTRAINT_CONFLICT_TIMEOUT_SETTING, ON_TRUNCATE_SETTING } from '../../table-sink.ts';
 import type { TableSink } from '../../table-sink.ts';
-import { databaseUrlWithoutLoginOrParams, pipelineResourcesOf } from '../../targets/targets.ts';
+import { pipelineResourcesOf } from '../../targets/targets.ts';
 import type { SinkDatabaseIdentity, ConnectorWithResources } from '../../targets/targets.ts';
 import {
   MONGO_CONNECTION_SETTINGS,
@@ -53,10 +53,11 @@ export const create: ConnectorFactory<TableSink<MongoSinkRow> & ConnectorWithRes
     parseConnectorSettings(SETTINGS, given);
   const connection = new MongoConnection(driver('mongodb', context), settings, 'readWrite');
   const { mongodb, client, db, explain } = connection;
+  const { srvHost, hosts } = client.options;
   return {
     targets: pipelineResourcesOf('writes', 'collection', [collection ?? 'of each topic']),
     database: {
-      address: `${databaseUrlWithoutLoginOrParams(settings.url)} ${settings.database}`,
+      address: () => `${srvHost ?? hosts.join()} ${settings.database}`,
       inspect: (topics) =>
         inspect(connection, collection ? [collection] : topics, context.name).catch(explain),
     },

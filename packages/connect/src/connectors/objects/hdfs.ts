@@ -68,6 +68,7 @@ class NotFoundError extends Error {}
 
 class HdfsStore implements SinkFileStore {
   readonly name: string;
+  readonly urls: readonly string[];
   readonly #settings: Settings;
   /** The URLs of the name nodes, beginning with the one that answered last. */
   #nameNodes: readonly string[];
@@ -78,6 +79,7 @@ class HdfsStore implements SinkFileStore {
     this.name = `${settings.path} in HDFS`;
     this.#settings = settings;
     this.#nameNodes = settings.url.map((url) => url.replace(/(\/webhdfs\/v1)?\/*$/, ''));
+    this.urls = this.#nameNodes;
   }
 
   async put(path: string, content: ByteChunkStream, signal: AbortSignal): Promise<void> {

@@ -102,6 +102,7 @@ export const create: ConnectorFactory<Sink> = (given, context) => {
 
 class S3Store implements SinkFileStore {
   readonly name: string;
+  readonly urls: readonly string[];
   readonly #s3: S3;
   readonly #agents: readonly http.Agent[];
   readonly #settings: Settings;
@@ -114,6 +115,7 @@ class S3Store implements SinkFileStore {
     this.#settings = settings;
     this.#prefix = [...settings.prefix.split('/').filter(Boolean), ''].join('/');
     this.name = `s3://${settings.bucket}/${this.#prefix}`;
+    this.urls = settings.endpoint === undefined ? [] : [settings.endpoint];
   }
 
   async put(path: string, content: ByteChunkStream, signal: AbortSignal): Promise<void> {

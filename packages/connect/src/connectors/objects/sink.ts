@@ -3,7 +3,7 @@ import { z } from 'zod';
 import type { ConnectorContext, Sink } from '../../connector.ts';
 import { FatalError } from '../../errors.ts';
 import { durationSetting, sizeSetting } from '../../pipeline/settings.ts';
-import { pipelineResourcesOf } from '../../targets/targets.ts';
+import { pipelineResourcesOf, redactedUrlWithPathDigest } from '../../targets/targets.ts';
 import type { ConnectorWithResources } from '../../targets/targets.ts';
 import { verifySinkFiles } from './comparison.ts';
 import { JSON_LINES_FORMAT, LINES_FORMAT, memoizeLast } from './formats.ts';
@@ -80,7 +80,10 @@ export async function fileSink(
     return folders.replace(/\{\w+\}/g, (field) => parts?.[TIME_FIELDS.indexOf(field)] ?? '');
   });
   return {
-    targets: pipelineResourcesOf('writes', 'path', [store.name]),
+    targets: [
+      ...pipelineResourcesOf('writes', 'path', [store.name]),
+      ...pipelineResourcesOf('writes', 'URL', (store.urls ?? []).map(redactedUrlWithPathDigest)),
+    ],
     // A file's size is only checked between batches, so a small `maxSize` needs small batches.
     batchRecords: Math.min(BATCH_RECORDS, Math.ceil(maxSize / 1024)),
     convert: (record) => ({

@@ -12,6 +12,8 @@ export interface SinkFileEntry {
 
 export interface SinkFileStore {
   readonly name: string;
+  /** The URLs of its servers, if `name` could also be that of a folder on others. */
+  readonly urls?: readonly string[];
   /** Creates a file and its folders. It is durable when this resolves. */
   put(path: string, content: ByteChunkStream, signal: AbortSignal): Promise<void>;
   /** Moves a file; `to` appears atomically. If `from` is gone, another worker has moved it, and nothing happens. */

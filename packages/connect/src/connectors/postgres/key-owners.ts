@@ -101,16 +101,14 @@ export class TargetKeyOwnershipTable {
   /**
    * Returns the edits unchanged, unless we lack access to the table that tracks which source row
    * wrote each target row. Without it, we might delete a row that another source row has taken
-   * over. So a delete event is then refused, and an update of the key leaves the old row in place.
+   * over. So a deletion or a change of the key is then refused.
    */
-  dropOrRefuseDeletes(edits: RowEdit[]): RowEdit[] {
+  refuseUntrackedDeletions(edits: RowEdit[]): RowEdit[] {
     const advice = this.#advice;
     if (advice === undefined) return edits;
-    return edits.flatMap(({ owner, ...edit }, at) => {
-      if (owner === undefined || !edit.isDeletion) return [edit];
-      const isPartOfUpdate = edits[at + 1]?.owner === owner;
-      if (isPartOfUpdate) return [];
-      throw new RefusedError(advice);
+    return edits.map(({ owner, ...edit }) => {
+      if (owner !== undefined && edit.isDeletion) throw new RefusedError(advice);
+      return edit;
     });
   }
 

@@ -70,6 +70,13 @@ export class PostgresSession {
     this.#timeoutMs = timeout;
   }
 
+  /** Where the driver connects. The user and the options count, because a pooler or a search path may go by them. */
+  get address(): string {
+    const client: Client & { connectionParameters?: { options?: string } } = this.#client;
+    const { host, port, database, user, connectionParameters } = client;
+    return JSON.stringify([host, port, database, user, connectionParameters?.options]);
+  }
+
   async query<Row extends object>(text: string, ...values: unknown[]): Promise<Row[]> {
     if (this.isClosed) throw new Error('the connection to PostgreSQL was lost');
     const client = this.#client;

@@ -24,7 +24,7 @@ import type {
   TableSink,
   TableWriter,
 } from '../../table-sink.ts';
-import { databaseUrlWithoutLoginOrParams, pipelineResourcesOf } from '../../targets/targets.ts';
+import { pipelineResourcesOf } from '../../targets/targets.ts';
 import type { SinkDatabaseIdentity, ConnectorWithResources } from '../../targets/targets.ts';
 import { decode } from '../../values.ts';
 import { describeTable, normalizeTableName, requirePrivileges } from './catalog.ts';
@@ -126,7 +126,7 @@ class PostgresSink implements TableSink, ConnectorWithResources {
     };
     this.targets = pipelineResourcesOf('writes', 'table', [normalizeTableName(settings.table)]);
     this.database = {
-      address: `${databaseUrlWithoutLoginOrParams(settings.url)} ${settings.offsetsTable}`,
+      address: () => `${this.#session().address} ${settings.offsetsTable}`,
       inspect: (_, signal) => this.#openers.use(signal, (session) => this.#inspect(session)),
     };
     this.#offsets = new PostgresSinkOffsetsTable({
@@ -218,7 +218,7 @@ class PostgresSink implements TableSink, ConnectorWithResources {
             const edits: RowEdit[][] = [];
             try {
               for (const { rows } of groups)
-                edits.push(owners.dropOrRefuseDeletes(this.#checkedEdits(table, rows)));
+                edits.push(owners.refuseUntrackedDeletions(this.#checkedEdits(table, rows)));
             } catch (error) {
               if (!(error instanceof RefusedError)) throw error;
               refused = new Map([[edits.length, error]]);
@@ -345,7 +345,7 @@ class PostgresSink implements TableSink, ConnectorWithResources {
     if (this.#settings.mode === 'insert') return insertAllRows(session, table, edits);
     await owners.prepare(session, table, rows);
     const [admitted = []] = await owners.dropSupersededEdits(session, table, [
-      owners.dropOrRefuseDeletes(edits),
+      owners.refuseUntrackedDeletions(edits),
     ]);
     await upsert(session, table, admitted);
   }

@@ -48,9 +48,16 @@ export async function requireOwnReplicationSlot(
 const fits = ({ lsn }: PostgresPosition, { confirmed, logEnd }: ReplicationSlot): boolean =>
   parseLsn(confirmed ?? NO_LSN) <= parseLsn(lsn) && parseLsn(lsn) <= parseLsn(logEnd);
 
+/** Whether the slot has passed the pipeline's position. A source confirms only what it has stored, so another has read on. */
+export const isReadElsewhere = (
+  { confirmed }: ReplicationSlot,
+  log: PostgresPosition | undefined,
+): boolean =>
+  log !== undefined && log.lsn !== NO_LSN && parseLsn(confirmed ?? NO_LSN) > parseLsn(log.lsn);
+
 export const replicationSlotNotOwnedError = (slot: string): FatalError =>
   new FatalError(
-    `the slot ${slot} exists, but this pipeline has not created it from this cluster. It may belong to a pipeline of another cluster, which would lose changes without it. Check the cluster and "url", or choose another name with "slot". If no pipeline needs the slot, a reset with --drop-unrecorded drops it`,
+    `the slot ${slot} exists, but this pipeline has not created it from this cluster, or was not the last to read it. It may belong to a pipeline of another cluster, which would lose changes without it. Check the cluster and "url", or choose another name with "slot". If no pipeline needs the slot, a reset with --drop-unrecorded drops it`,
   );
 
 /** Warns of idle slots that were made for the same tables, as a renamed pipeline leaves one behind. */

@@ -67,7 +67,7 @@ export function requireSlotCoversLsn(
   if (parseLsn(slot.confirmed) > parseLsn(lsn))
     throw lost(
       `was advanced to ${slot.confirmed} by another program, or by this pipeline before a failover or restore of Relevo`,
-      '. Do not reset if another cluster still runs this pipeline, because that would drop its slot',
+      '. The reset needs --drop-unrecorded to drop this slot. If another cluster still runs this pipeline, first choose another name with "slot" instead',
     );
   if (parseLsn(slot.logEnd) < parseLsn(lsn))
     throw lost('is in an older copy of the database', ifRestored);

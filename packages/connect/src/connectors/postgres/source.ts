@@ -44,6 +44,7 @@ import { POSTGRES_CONNECTION_SETTINGS, SQLSTATE, PostgresSession, sqlStateOf } f
 import type { PostgresSessionOptions } from './session.ts';
 import {
   idleSlotWarnings,
+  isReadElsewhere,
   recordedReplicationSlot,
   requireOwnReplicationSlot,
   replicationSlotNotOwnedError,
@@ -102,11 +103,11 @@ class PostgresSource implements Source<PostgresPosition>, ConnectorWithResources
     this.#settings = settings;
     this.#context = context;
     const tables = settings.tables.concat(settings.outboxTable ?? []);
-    this.targets = pipelineResourcesOf(
-      'reads',
-      'table',
-      tables.map((name) => normalizeTableName(name.replace(ONLY, ''))),
-    );
+    const names = tables.map((name) => normalizeTableName(name.replace(ONLY, '')));
+    this.targets = [
+      ...pipelineResourcesOf('reads', 'table', names),
+      ...pipelineResourcesOf('reads', 'outbox prefix', [settings.outboxPrefix ?? []].flat()),
+    ];
   }
 
   async *read(
@@ -216,16 +217,15 @@ class PostgresSource implements Source<PostgresPosition>, ConnectorWithResources
   ): Promise<PipelineResetPlan> {
     const { slot } = this.#settings;
     return this.#session().use(undefined, async (session) => {
-      const recorded = await recordedReplicationSlot(
-        session,
-        slot,
-        positions.get(WAL_POSITION_KEY),
-      );
-      const names = [...new Set([recorded ?? slot, slot])];
+      const log = positions.get(WAL_POSITION_KEY);
+      const recorded = await recordedReplicationSlot(session, slot, log);
+      const former = recorded === undefined ? undefined : await describeSlot(session, recorded);
+      const own = former && isReadElsewhere(former, log) ? undefined : recorded;
+      const names = [...new Set([own ?? slot, slot])];
       const deletes: string[] = [];
       for (const name of names) {
         if (!(await describeSlot(session, name))) continue;
-        if (name !== recorded && !dropUnrecorded) throw replicationSlotNotOwnedError(name);
+        if (name !== own && !dropUnrecorded) throw replicationSlotNotOwnedError(name);
         deletes.push(`replication slot ${name}`);
       }
       const execute = async (): Promise<void> => {
