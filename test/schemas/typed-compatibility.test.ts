@@ -34,7 +34,6 @@ test('a computed default is stored if a later transform makes an input of it', (
 test.each([
   ['a rounded copy', z.number().transform(Math.round), (n) => n, [20, 50_000]],
   ['a copy with a limit', z.number().transform((n) => Math.min(n, 99)), (n) => n, [19.5, 99]],
-  ['a flat fee that happens to equal an amount', euros, () => 500, [5, 5]],
 ])('a stream writes %s', async (_, amount, change, expected) => {
   const [a, b] = ['a', 'b'].map((name) => defineTopic(name, { value: z.object({ amount }) }));
   const driver = testDriver(() => {
@@ -51,16 +50,16 @@ test.each([
 
 describe('a stream whose first record is read as 500 euros', () => {
   const Order = z.object({ amount: euros, note: z.string().optional() });
-  async function through(steps, value: z.ZodType = Order, of = (amount): unknown => ({ amount })) {
-    const [a, b] = ['a', 'b'].map((name) => defineTopic(name, { value }));
+  async function through(steps, takes?: 'input') {
+    const [a, b] = [defineTopic('a', { value: Order }), defineTopic('b', { value: Order, takes })];
     const driver = testDriver(() => {
       const app = streams({ id: 'app' });
       steps(app.stream(a), app).to(b);
       return app;
     });
     for (const cents of [50_000, 20_000, 50_000])
-      await driver.send(a, { key: 'k', value: of(cents) });
-    return driver.read(b).map((record) => record.value.amount ?? record.value);
+      await driver.send(a, { key: 'k', value: { amount: cents } });
+    return driver.read(b).map((record) => record.value.amount);
   }
   const charged = (order) => ({ ...order, amount: 500 });
 
@@ -80,18 +79,9 @@ describe('a stream whose first record is read as 500 euros', () => {
     ['in flatMap', (s) => s.flatMap((order) => [charged(order)])],
     ['in a join', (s, app) => s.leftJoin(app.table('rates'), charged)],
     ['in a table', (s) => s.toTable('orders').map(charged).toStream()],
-  ])('writes a fee of 500 cents %s', async (_, steps) => {
-    expect(await through(steps)).toEqual([5, 5, 5]);
-  });
-
-  test('tells a bare fee from a bare amount', async () => {
-    const bare = (map) => through((s) => s.map(map), euros, Number);
-    expect(await bare(() => 500)).toEqual([5, 5, 5]);
-    expect(await bare((amount) => (amount > 100 ? 500 : 0))).toEqual([5, 5, 5]);
-    expect(await bare((amount) => Math.min(amount, 500))).toEqual([500, 200, 500]);
-    expect(await bare(Math.round)).toEqual([500, 200, 500]);
-    expect(await bare((amount) => amount)).toEqual([500, 200, 500]);
-    expect(await bare((amount) => Math.min(amount, 999))).toEqual([500, 200, 500]);
+  ])('writes a fee of 500 %s only if its unit is stated', async (_, steps) => {
+    await expect(through(steps)).rejects.toThrow(/amount: .*takes/);
+    expect(await through(steps, 'input')).toEqual([5, 5, 5]);
   });
 
   test.each([

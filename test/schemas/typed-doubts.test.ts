@@ -1,4 +1,4 @@
-/** Where a typed topic cannot know what is right, it stops or warns. */
+/** Where a typed topic cannot know what is right, it stops, or warns where it must go on. */
 import { defineTopic } from '@relevo/client';
 import { encodeRecordWithPlaceholderSchemaIds, keyOrValueDecoder } from '@relevo/client/internal';
 import { jsonSchema } from '@relevo/schema/json/typed';
@@ -34,9 +34,9 @@ const Order = z.object({ amount: euros });
 
 const prefix = (id: string) => `user:${id}`;
 const User = z.string().transform(prefix);
-async function countedKeys(from, to, options = {}, key: unknown = '1') {
+async function countedKeys(from, to, options = {}, key: unknown = '1', takes?: 'input') {
   const a = defineTopic('a', { key: from, value: z.int() });
-  const b = defineTopic('b', { key: to, value: z.int(), tombstones: true });
+  const b = defineTopic('b', { key: to, value: z.int(), tombstones: true, takes });
   const driver = driverOf((app) => app.stream(a).groupByKey().count('n').to(b, options));
   await driver.send(a, { key, value: 1 } as never);
   return driver.read(b).map((record) => record.key);
@@ -54,8 +54,10 @@ test('a key without an inverse is refused, unless it is an input', async () => {
   await expect(countedKeys(Order, Order, parsed, { amount: 1 })).rejects.toThrow(
     /amount.*second time/,
   );
-  expect(await countedKeys(User, User, { key: (_, { key }) => key.slice(5) })).toEqual(['user:1']);
-  expect(await countedKeys(z.string(), User)).toEqual(['user:1']);
+  const undone = { key: (_, { key }) => key.slice(5) };
+  await expect(countedKeys(User, User, undone)).rejects.toThrow(/key.*takes: 'input'/);
+  expect(await countedKeys(User, User, undone, '1', 'input')).toEqual(['user:1']);
+  expect(await countedKeys(z.string(), User, {}, '1', 'input')).toEqual(['user:1']);
 });
 
 test.each([
@@ -131,36 +133,37 @@ test.each([
     "a copy of a join's other side",
     (orders, app) => app.stream('clicks').join(orders.toTable('t'), (_, order) => ({ ...order })),
   ],
-])('a stream warns when it converts %s', async (_, steps) => {
+])('a stream refuses to convert %s', async (_, steps) => {
   const [a, b] = [defineTopic('a', { value: Order }), defineTopic('b', { value: Order })];
   const driver = driverOf((app) => {
     const clicks = app.stream('clicks');
     clicks.to('seen');
     steps(app.stream(a), { stream: () => clicks }).to(b);
   });
-  for (const amount of [1999, 1]) await driver.send(a, { key: 'k', value: { amount } });
-  await driver.send('clicks', { key: 'k', value: 1 });
-  expect(warnings).toEqual(once(/"b".*amount: .*takes/));
+  const sendAll = async () => {
+    for (const amount of [1999, 1]) await driver.send(a, { key: 'k', value: { amount } });
+    await driver.send('clicks', { key: 'k', value: 1 });
+  };
+  await expect(sendAll()).rejects.toThrow(/"b".*amount: .*takes/);
 });
 
-test('a producer warns when it converts a copy', () => {
+test('a producer refuses to convert a copy or a changed value', () => {
   const topic = defineTopic('t', { value: Order });
   const order = read(topic, '{"amount":1999}');
   write(topic, order);
   write(defineTopic('t', { value: Order, takes: 'input' }), { amount: 5 });
   write(defineTopic('t', { value: z.string().trim() }), ' a');
+  for (const copy of [{ ...order }, structuredClone(order), Object.assign(order, { amount: 500 })])
+    expect(() => write(topic, copy)).toThrow(/"t".*amount: .*takes/);
   expect(warnings).toEqual([]);
-  for (const copy of [{ ...order }, structuredClone(order)]) write(topic, copy);
-  expect(warnings).toEqual(once(/"t".*amount: .*takes/));
 });
 
-test('a writer warns of a default that it cannot store, before that has varied', () => {
+test('a writer refuses a default that it cannot store, before that has varied', () => {
   const year = z.iso.date().transform((day) => Number(day.slice(0, 4)));
   write(defineTopic('t', { value: z.object({ year: year.prefault('2020-01-01') }) }), {});
   const value = z.object({ year: year.default(() => new Date().getFullYear()) });
   const topic = defineTopic('t', { value });
-  for (const empty of [{}, {}]) write(topic, empty);
-  expect(warnings).toEqual(once(/"t".*year: .*prefault/));
+  expect(() => write(topic, {})).toThrow(/"t".*year: .*prefault/);
 });
 
 test('a join stops at keys with and without spaces', async () => {
@@ -213,28 +216,16 @@ test.each([
   expect(schema.check(schema.fromJson(`{"at":"${now()}"}`))).toBeUndefined();
 });
 
-test('a number is refused if it could be a known input or the one that was read', async () => {
+test('a bare number is sent on only if no code has made it', async () => {
   const [a, b] = [defineTopic('a', { value: euros }), defineTopic('b', { value: euros })];
-  const driver = driverOf((app) =>
-    app
-      .stream(a)
-      .mapAsync(async () => 500)
-      .to(b),
-  );
-  await driver.send(a, { value: 1999 });
-  await expect(driver.send(a, { value: 50_000 })).rejects.toThrow(/was read.*takes/);
-});
-
-test.each([
-  ['a filter', (amounts) => amounts.filter(Boolean), []],
-  ['mapAsync', (amounts) => amounts.mapAsync(async () => 500), once(/"b".*was read.*takes/)],
-  ['map', (amounts) => amounts.map(Math.abs), once(/"b".*was read.*takes/)],
-])('a bare number that counts as a copy warns only if code made it: %s', async (_, step, said) => {
-  const [a, b] = [defineTopic('a', { value: euros }), defineTopic('b', { value: euros })];
-  const driver = driverOf((app) => step(app.stream(a)).to(b));
-  for (const value of [50_000, 50_000]) await driver.send(a, { value });
-  expect(driver.read(b).map(({ value }) => value)).toEqual([500, 500]);
-  expect(warnings).toEqual(said);
+  const through = async (step) => {
+    const driver = driverOf((app) => step(app.stream(a)).to(b));
+    for (const value of [50_000, 50_000]) await driver.send(a, { value });
+    return driver.read(b).map(({ value }) => value);
+  };
+  expect(await through((amounts) => amounts.filter(Boolean))).toEqual([500, 500]);
+  await expect(through((amounts) => amounts.mapAsync(async () => 500))).rejects.toThrow(/takes/);
+  await expect(through((amounts) => amounts.map(Math.abs))).rejects.toThrow(/takes/);
 });
 
 test("a computed default in a whole object's transform is stored or refused", () => {

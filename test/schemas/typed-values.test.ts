@@ -109,7 +109,6 @@ test.each<[string, z.ZodType, unknown, unknown]>([
     undefined,
     AT,
   ],
-  ['a constant without an input', euros.default(5), undefined, undefined],
   ['a constant that is no valid input', z.string().min(1).default(''), undefined, undefined],
   ['a fallback', z.iso.datetime().catch(now).transform(toDate), 'never', AT],
   ['a mask', z.string().transform(() => '***'), 'secret', '***'],
@@ -206,7 +205,6 @@ describe('a transform is applied once', () => {
     ['a filter', (s) => s.filter(({ amount }) => amount < 20)],
     ['a change in place', (s) => s.map((order) => Object.assign(order, { note: 'seen' }))],
     ['a change in another branch', (s) => s.peek((order) => (order.amount = 0)) && s],
-    ['an inverse by hand', (s) => s.map(({ amount }) => ({ amount: Math.round(amount * 100) }))],
     [
       'a merged table',
       (s, app) =>
@@ -245,6 +243,13 @@ describe('a transform is applied once', () => {
     await expect(through(noted)).rejects.toThrow(/amount: has the value that was read.*takes/);
     expect(await through(noted, { takes: 'output' })).toEqual([19.99]);
     expect(await through(noted, { takes: 'input' })).toEqual([19.99 / 100]);
+  });
+
+  test('a computed field is refused until the definition says what it takes', async () => {
+    const inCents = (s) => s.map(({ amount }) => ({ amount: Math.round(amount * 100) }));
+    for (const steps of [doubled, inCents])
+      await expect(through(steps)).rejects.toThrow(/amount: .*second time.*takes/);
+    expect(await through(inCents, { takes: 'input' })).toEqual([19.99]);
   });
 
   test('a new output needs a codec', async () => {

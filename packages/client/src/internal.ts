@@ -57,11 +57,9 @@ export { appliedSchemaTransformsOf } from './schemas/forwarding.ts';
 export type { ValuesBeforeAndAfterTransform } from './schemas/forwarding.ts';
 export {
   copySchemaTransformOrigin,
-  jsonChildAt,
   recordSchemaTransformOrigin,
   schemaTransformOriginOf,
 } from '@relevo/schema/json/parse-origins';
-export type { SchemaTransformOrigin } from '@relevo/schema/json/parse-origins';
 export {
   firstKeySchemaMetadata,
   hasAmbiguousKeyEncoding,

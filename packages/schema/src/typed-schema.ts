@@ -22,8 +22,6 @@ export interface ProducedValueSchemaOrigin {
   readonly kind: 'read' | 'derived' | 'input' | 'output';
   /** The original JSON of the consumed record, if its schema's transforms or defaults changed it. */
   readonly source?: unknown;
-  /** Whether the user's code set the field at `path` to a constant instead of copying consumed data. May be slow. */
-  readonly isConstant?: (path: readonly (string | number)[]) => boolean;
 }
 
 /** A field whose value a schema's transform changes but whose type it keeps, as from 500 (cents) to 5 (euros). */

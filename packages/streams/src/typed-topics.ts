@@ -77,7 +77,7 @@ export function withKeyMarkedAsTransformed(
     };
   } catch (cause) {
     const field = conversion.path && `${conversion.path} in `;
-    const message = `${field}the key for topic "${name}" would be converted a second time; use a codec such as z.codec() in place of its transform, or undo the transform in the option key of to`;
+    const message = `${field}the key for topic "${name}" would be converted a second time; use a codec such as z.codec() in place of its transform, or undo the transform in the option key of to, and define the topic with { takes: 'input' }`;
     throw new RelevoError('SERIALIZATION_FAILED', message, { cause });
   }
 }

@@ -47,7 +47,8 @@ test.each(LIBRARIES.flatMap((library) => [1, 2, 5].map((seed) => [library, seed]
   async (library, seed) => {
     const { schema, values, outputOf } = generatedDefinition(library, seed);
     const id = `${library}${seed}`;
-    const topic = (name: string) => defineTopic(`${id}-${name}`, { key: schema, value: schema });
+    const topic = (name: string) =>
+      defineTopic(`${id}-${name}`, { key: schema, value: schema, takes: 'input' });
     const plain = (name: string) => defineTopic(`${id}-${name}`, { value: schema });
     const [sent, streamed, processed] = [topic('a'), plain('b'), plain('c')];
     const [posted, dead] = [plain('d'), plain('e')];

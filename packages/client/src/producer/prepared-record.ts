@@ -27,7 +27,7 @@ import {
   checkedInteger,
 } from '@relevo/client-connection/options';
 import type { OptionNames } from '@relevo/client-connection/options';
-import { undoSchemaTransform, warnOfDoubleTransform } from '../schemas/forwarding.ts';
+import { undoSchemaTransform, refuseDoubleTransform } from '../schemas/forwarding.ts';
 import type { ValuesBeforeAndAfterTransform } from '../schemas/forwarding.ts';
 import { canonicalKeyOf } from '../schemas/keys.ts';
 import type { KeyedRecordInput } from '../schemas/keys.ts';
@@ -297,7 +297,7 @@ export function encodeRecordWithPlaceholderSchemaIds(
     try {
       const input = undoSchemaTransform(part, data, definition, read) as never;
       const payload = (name === 'key' && schema.encodeAsSent?.(input)) || schema.encode(input);
-      warnOfDoubleTransform(definition, part, data, payload);
+      refuseDoubleTransform(definition, part, data, payload);
       if (name === 'key') canonicalKey = canonicalKeyOf(schema, input);
       if (definition.schemaIdIn === 'payload') return withSchemaIdPrefix(0, payload);
       headers = [...headers, [header, encodeSchemaIdPrefix(NO_GUID, payload.message)]];

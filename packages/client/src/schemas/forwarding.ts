@@ -8,9 +8,9 @@ import {
   schemaTransformOriginOf,
 } from '@relevo/schema/json/parse-origins';
 import type { SchemaTransformOrigin } from '@relevo/schema/json/parse-origins';
+import { PayloadError } from '@relevo/schema/schema';
 import type { PayloadWithoutSchemaId } from '@relevo/schema/schema';
 import type { RecordKeyValueAndHeaders, Topic, TopicPart } from './topic.ts';
-import { schemaWarnerOf } from './warnings.ts';
 
 /** A consumed key and value, each before and after its schema's transforms (such as zod's `.transform()`) ran. */
 export type ValuesBeforeAndAfterTransform = {
@@ -18,8 +18,6 @@ export type ValuesBeforeAndAfterTransform = {
 } & {
   /** True if the application's code has returned the value to produce; false if the consumed value is just copied. */
   readonly isRemade?: boolean;
-  /** Whether user code sets the output field at `path` to the same value whatever the input record is. */
-  readonly isConstant?: (value: unknown, path: readonly (string | number)[]) => boolean;
 };
 
 /** Finds out how schema transforms have changed a record's key and value. Returns undefined if they have not. */
@@ -53,7 +51,7 @@ function partReading(
 export function undoSchemaTransform(
   part: TopicPart,
   data: unknown,
-  { name: topic, takes }: Topic,
+  { takes }: Topic,
   read: ValuesBeforeAndAfterTransform | undefined,
 ): unknown {
   const { name, schema } = part;
@@ -66,47 +64,31 @@ export function undoSchemaTransform(
   // Always reverse a key's transform. Streams rebuild keys from text, so we cannot tell by identity
   // whether this is still the consumed key.
   if (name === 'key') return schema.inputOf(data, { kind: 'read', source });
-  const isConstant = (path: readonly (string | number)[]): boolean =>
-    read?.isConstant?.(data, path) === true;
-  const isEqual = Object.is(data, reading.output);
-  const isInDoubt =
-    isEqual && typeof data !== 'object' && read?.isRemade === true && !takesBareCopies.has(part);
-  if (isInDoubt && isConstant([])) return data;
-  const input = schema.inputOf(data, { kind: isEqual ? 'read' : 'derived', source, isConstant });
-  if (isInDoubt) {
-    takesBareCopies.add(part);
-    if (reading.keepsType && input !== data)
-      schemaWarnerOf(topic, name)({ path: '', message: BARE_COPY });
-  }
-  return input;
+  // A number that user code returns may equal the consumed one by chance, and be in the other unit.
+  const isInDoubt = typeof data !== 'object' && read?.isRemade === true && reading.keepsType;
+  const isCopy = Object.is(data, reading.output) && !isInDoubt;
+  return schema.inputOf(data, { kind: isCopy ? 'read' : 'derived', source });
 }
 
-/** The warning for a produced number or string that equals the consumed one, and is thus assumed to be a copy. */
-const BARE_COPY =
-  "equals the value that was read, so it counts as a copy, and is not converted again; if it is a new value, define the topic with { takes: 'input' }, and otherwise with { takes: 'output' }";
+const REMEDIES = {
+  value: "define the topic with { takes: 'output' } to keep the value",
+  key: 'write with a definition whose key has no transform to keep the key',
+};
 
 /**
- * The value schemas for which user code is known to copy a consumed primitive to its output, rather
- * than return an equal constant. It is cached, because finding out runs that code a second time.
+ * Throws a `PayloadError` if a schema transform (cents to euros, say) may be applied twice. Once
+ * this process has read converted values, nothing tells an input from a value computed from them.
  */
-const takesBareCopies = new WeakSet<TopicPart>();
-
-const warned = new WeakSet<TopicPart>();
-
-/** Warns if a schema transform (cents to euros, say) may be applied twice, because a consumed value is produced. */
-export function warnOfDoubleTransform(
-  { name, takes }: Topic,
+export function refuseDoubleTransform(
+  { takes }: Topic,
   part: TopicPart,
   data: unknown,
   payload: PayloadWithoutSchemaId,
 ): void {
   const isDecided = part.name === 'key' ? takes === 'input' : takes !== undefined;
-  if (isDecided || !hasSeenSameTypeSchemaTransform() || warned.has(part)) return;
+  if (isDecided || !hasSeenSameTypeSchemaTransform()) return;
   const conversion = part.schema?.conversionOf?.(data, payload);
   if (conversion === undefined) return;
-  warned.add(part);
-  const remedy =
-    part.name === 'key' ? 'undo the transform first' : "define the topic with { takes: 'output' }";
-  const message = `its transform will convert it; if it comes from a value that was read, that is the second time, so ${remedy}; otherwise set { takes: 'input' }`;
-  schemaWarnerOf(name, part.name)({ path: conversion.path, message });
+  const message = `may come from a value that was read, which its transform would convert a second time; ${REMEDIES[part.name]}, or set { takes: 'input' } to convert it`;
+  throw new PayloadError({ path: conversion.path, message });
 }

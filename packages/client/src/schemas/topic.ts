@@ -51,7 +51,7 @@ export interface TopicOptions<
   readonly schemaIdIn?: 'payload' | 'header';
   /**
    * If the schema has transforms (cents to euros, say), whether you send their `input` (cents) or
-   * `output` (euros). Default: input, but a field is refused if it may already be transformed.
+   * `output` (euros). Default: input, but a field is refused once this process has read converted values.
    */
   readonly takes?: Takes;
   /**

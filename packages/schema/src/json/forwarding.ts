@@ -17,28 +17,18 @@ import { isPlainJsonObject } from './payload.ts';
 import { schemaTransformOriginOf } from './parse-origins.ts';
 import { isDeepEqual } from './deep-equal.ts';
 
-const INPUTS_MAX = 1_000;
-const INPUT_LENGTH_MAX = 200;
 const AMBIGUOUS =
   "has the value that was read, which its transform would convert a second time; define the topic with { takes: 'output' } to keep the value, or with { takes: 'input' } to convert it";
-
-interface Origin extends ProducedValueSchemaOrigin {
-  /**
-   * The field values, as "PATH VALUE", that the user's code has written without copying them from a
-   * consumed record. For example, "fee 500" is here if a handler sets a fixed fee of 500.
-   */
-  readonly inputs?: Set<string>;
-}
 
 /** Undoes the schema's transforms on a parsed value. Throws a `PayloadError` if that is impossible or ambiguous. */
 export function undoSchemaTransforms(
   part: LibrarySubschema,
   value: unknown,
-  given: Origin,
+  given: ProducedValueSchemaOrigin,
   path: JsonPathSteps = [],
 ): unknown {
   const reading = schemaTransformOriginOf(value);
-  const from: Origin = reading
+  const from: ProducedValueSchemaOrigin = reading
     ? { source: reading.input, kind: given.kind === 'output' ? 'output' : 'read' }
     : given;
   if (value === undefined || (from.kind === 'input' && typeof value !== 'object')) return value;
@@ -59,13 +49,6 @@ export function undoSchemaTransforms(
 
   const asInput = part.run(value);
   if (isDeepEqual(asInput, value)) return value;
-  const entry = asInput !== REJECTED_BY_SUBSCHEMA && from.kind !== 'output' && entryOf(path, value);
-  if (entry && from.inputs?.has(entry)) {
-    if (from.kind === 'derived' || from.isConstant?.(path)) return value;
-    // The value equals the one that was consumed. If the user's code copied it, we must undo the
-    // schema's transform; if it is a constant, we must not. We cannot tell which, so throw.
-    if (isDeepEqual(part.run(from.source), value)) throw payloadErrorAtPath(path, AMBIGUOUS);
-  }
   // Decide whether to search for JSON that the schema parses to exactly this value. One such case
   // is a field that the consumed record lacked and that got a default like `new Date()`. If we
   // omitted the field again, the next consumer would get a different date.
@@ -87,10 +70,8 @@ export function undoSchemaTransforms(
     const output = part.run(inside);
     if (from.kind !== 'derived' || output === REJECTED_BY_SUBSCHEMA) return restored;
     if (isDeepEqual(part.run(restored), output)) return inside;
-    if (!from.isConstant?.(path)) throw payloadErrorAtPath(path, AMBIGUOUS);
+    throw payloadErrorAtPath(path, AMBIGUOUS);
   }
-  if (entry && from.kind === 'derived' && from.inputs && from.inputs.size < INPUTS_MAX)
-    from.inputs.add(entry);
   if (from.kind !== 'output' && part.run(inside) !== REJECTED_BY_SUBSCHEMA) return inside;
   const input = part.inputFor(value);
   if (input !== REJECTED_BY_SUBSCHEMA) return input;
@@ -102,11 +83,6 @@ export function undoSchemaTransforms(
     "no input is known that is read as this value; use a codec such as z.codec() in place of the transform, or send inputs to a definition with { takes: 'input' }",
   );
 }
-
-const entryOf = (path: JsonPathSteps, value: unknown): string | false => {
-  const entry = typeof value !== 'object' && `${path.join()} ${String(value as string)}`;
-  return entry && entry.length <= INPUT_LENGTH_MAX && entry;
-};
 
 /** Finds a field whose value the schema's transform changes without changing its type, as from cents to euros. */
 export function findSchemaTransformedField(
@@ -131,7 +107,7 @@ export function findSchemaTransformedField(
 function fromInside(
   part: LibrarySubschema,
   value: unknown,
-  from: Origin,
+  from: ProducedValueSchemaOrigin,
   path: JsonPathSteps,
 ): unknown {
   const { shape } = part;

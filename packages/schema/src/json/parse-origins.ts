@@ -6,8 +6,6 @@ import { SCHEMA_NESTING_DEPTH_MAX } from '../limits.ts';
 import { jsonChildAt } from './parts/part.ts';
 import { isPlainJsonObject } from './payload.ts';
 
-export { jsonChildAt };
-
 export interface SchemaTransformOrigin {
   /** The value that the consumer got, after the schema's transforms and defaults. */
   readonly output: unknown;
@@ -27,9 +25,10 @@ const readings: WeakMap<object, SchemaTransformOrigin> =
   Reflect.get(globalThis, SHARED) ?? new WeakMap();
 Reflect.set(globalThis, SHARED, readings);
 
-let hasAmbiguous = false;
+/** The key on `globalThis` that is set once a transform has kept a type, in any bundled copy of this module. */
+const SAME_TYPE_SEEN = Symbol.for('relevo.same-type-transform');
 /** Whether any schema in this process has changed a value but not its type, as from 500 (cents) to 5 (euros). */
-export const hasSeenSameTypeSchemaTransform = (): boolean => hasAmbiguous;
+export const hasSeenSameTypeSchemaTransform = (): boolean => SAME_TYPE_SEEN in globalThis;
 
 const isObject = (value: unknown): value is object => typeof value === 'object' && value !== null;
 
@@ -76,7 +75,7 @@ export function recordSchemaTransformOrigin(
   }
   if (!differs) return undefined;
   const reading = { output, input, isConverted, keepsType, isFilled };
-  hasAmbiguous ||= keepsType;
+  if (keepsType) Reflect.set(globalThis, SAME_TYPE_SEEN, true);
   if (isObject(output) && input !== undefined) readings.set(output, reading);
   return reading;
 }

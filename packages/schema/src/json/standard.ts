@@ -58,7 +58,9 @@ export type { StandardSchema };
 const COMPUTED_DEFAULT =
   'a computed default cannot be stored through a transform, so each reader would get another value; give all properties that have defaults';
 const UNSTORED_DEFAULT =
-  'no input gives its default, so the record lacks it, and readers get other values if it ever changes; give the value, or use prefault with an input in place of default';
+  'no input gives its default, so the record would lack it, and be read differently if the default ever changes; give the value, or use prefault with an input in place of default';
+const INVALID_DEFAULT =
+  'its default is no valid input, so the record lacks it, and is read differently if the default ever changes; let the schema accept the default';
 const READERS_DEFAULT =
   'a record lacks it and its default seems to be computed, so two readings can differ; let writers without the definition (HTTP, the command line, MQTT, connectors) give it, or use a constant default';
 
@@ -77,10 +79,7 @@ export function adaptStandardSchemaForTopic<In, Out>(
   };
   const parts = partsOf(schema);
   const whole = parts ?? new LibrarySubschema({ run: parse, shape: () => ({ kind: 'leaf' }) });
-  const inputs = new Set<string>();
   let computed: JsonPathSteps | undefined;
-  const onUnstored = (path: JsonPathSteps): void =>
-    warn?.({ path: jsonPathText(path), message: UNSTORED_DEFAULT });
   /** Whether the candidate JSON `form` is valid, needs no further defaults, and parses to `output`. */
   const isFaithful = (form: unknown, output: unknown): boolean =>
     form !== REJECTED_BY_SUBSCHEMA &&
@@ -88,8 +87,15 @@ export function adaptStandardSchemaForTopic<In, Out>(
     isDeepEqual(whole.run(form), output) &&
     tryConvertValue((each) => withSchemaDefaults(whole, each), form) === form;
   const defaulted = (given: unknown): unknown => {
+    let unstored: JsonPathSteps | undefined;
+    let filled: unknown;
+    const onUnstored = (path: JsonPathSteps, isPlain: boolean): void => {
+      // A plain field's invalid default, as in `z.email().default('')`, has no other spelling.
+      if (isPlain) warn?.({ path: jsonPathText(path), message: INVALID_DEFAULT });
+      else unstored ??= path;
+    };
     try {
-      return withSchemaDefaults(whole, given, { onUnstored });
+      filled = withSchemaDefaults(whole, given, { onUnstored });
     } catch (error) {
       // We could not fill in the defaults one field at a time. Instead, parse the whole value with
       // the user's schema, and copy the defaults from the result.
@@ -98,6 +104,8 @@ export function adaptStandardSchemaForTopic<In, Out>(
       if (isFaithful(form, output)) return form;
       throw error;
     }
+    if (unstored) throw payloadErrorAtPath(unstored, UNSTORED_DEFAULT);
+    return filled;
   };
   /** Copies defaults and normalized (say, trimmed) strings from the parsed `output` into the JSON to be written. */
   const completed = (stored: unknown, output: unknown): unknown => {
@@ -154,7 +162,7 @@ export function adaptStandardSchemaForTopic<In, Out>(
         ? checked(storedForm(input))
         : encodeJsonPayload(stored);
     },
-    inputOf: (value, from) => undoSchemaTransforms(whole, value, { ...from, inputs }),
+    inputOf: (value, from) => undoSchemaTransforms(whole, value, from),
     conversionOf(value, payload) {
       const stored = payload ? exactNumbersToDoubles(decodeJsonPayload(payload).value) : value;
       const output = whole.run(stored);

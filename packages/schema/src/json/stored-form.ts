@@ -26,8 +26,8 @@ const constants = new WeakMap<
 interface Hooks {
   /** Called for each subschema whose value is null or undefined. */
   readonly onAbsent?: (part: LibrarySubschema, value: unknown, path: JsonPathSteps) => void;
-  /** Called for each default that cannot be stored, because no input parses to it. */
-  readonly onUnstored?: (path: JsonPathSteps) => void;
+  /** Called for each default that cannot be stored, because no input parses to it. A plain field has no transform. */
+  readonly onUnstored?: (path: JsonPathSteps, isPlain: boolean) => void;
 }
 
 /** Finds a missing field whose default is computed: it is a recent date, or differs between two calls. */
@@ -75,7 +75,7 @@ export function withSchemaDefaults(
       if (made === undefined) return value;
       const input = isOutput ? inner.inputFor(made) : made;
       if (input !== REJECTED_BY_SUBSCHEMA) return withSchemaDefaults(inner, input, hooks, path);
-      hooks.onUnstored?.(path);
+      hooks.onUnstored?.(path, inner.shape.kind === 'leaf');
       return leftToReaders(part, value, path);
     }
     case 'union': {

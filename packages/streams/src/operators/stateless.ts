@@ -4,10 +4,14 @@ import {
   applyStoreDeserializer,
 } from '../codec.ts';
 import type { StateStoreCodec } from '../codec.ts';
-import { eventWithDerivedValue, eventWithMappedValue } from '../constants.ts';
 import { DeepCopiedValueSnapshot } from '../copy.ts';
 import { recordKeyToText } from '../values.ts';
-import { requireNonThenable, requireSynchronous, eventWithValue } from './operator.ts';
+import {
+  requireNonThenable,
+  requireSynchronous,
+  eventWithComputedValue,
+  eventWithValue,
+} from './operator.ts';
 import type { StreamOperatorFactory, EventHandler } from './operator.ts';
 
 export const passThroughOperator: StreamOperatorFactory = (context) => ({
@@ -18,19 +22,15 @@ export const mapOperator =
   (handler: EventHandler): StreamOperatorFactory =>
   (context) => ({
     onEvent: (event) =>
-      context.emit(
-        eventWithMappedValue(event, (value) => requireSynchronous(handler(value, event))),
-      ),
+      context.emit(eventWithComputedValue(event, requireSynchronous(handler(event.value, event)))),
   });
 
 export const flatMapOperator =
   (handler: EventHandler<Iterable<unknown>>): StreamOperatorFactory =>
   (context) => ({
     onEvent(event) {
-      const resultsOf = (value: unknown): unknown[] =>
-        itemsOf(requireNonThenable(handler(value, event)));
-      for (const [index, result] of resultsOf(event.value).entries())
-        context.emit(eventWithDerivedValue(event, (value) => resultsOf(value)[index], result));
+      for (const result of itemsOf(requireNonThenable(handler(event.value, event))))
+        context.emit(eventWithComputedValue(event, result));
     },
   });
 

@@ -4,11 +4,11 @@
  */
 import { applyStoreSerializer, applyStoreDeserializer } from '../codec.ts';
 import type { StateStoreCodec } from '../codec.ts';
-import { eventWithMappedValue } from '../constants.ts';
 import { checkedRow, recordKeyToText } from '../values.ts';
 import type { Aggregation, CombineValues } from './aggregation.ts';
 import {
   createResultEvent,
+  eventWithComputedValue,
   requireNonThenable,
   requireSynchronous,
   eventWithValue,
@@ -66,7 +66,7 @@ export const mappedTableOperator =
       onEvent(event) {
         if (context.hasKey(event))
           context.emit(
-            eventWithMappedValue(event, (value) => rowOf(event.key, value ?? undefined) ?? null),
+            eventWithComputedValue(event, rowOf(event.key, event.value ?? undefined) ?? null),
           );
       },
     };
@@ -111,7 +111,7 @@ export const streamTableJoinOperator =
       const row = event.key === null ? undefined : context.lookUp(1, event.key);
       if (row === undefined) context.unmatched();
       if (row !== undefined || kind !== 'join')
-        context.emit(eventWithMappedValue(event, (value) => requireSynchronous(join(value, row))));
+        context.emit(eventWithComputedValue(event, requireSynchronous(join(event.value, row))));
     },
   });
 
@@ -128,7 +128,7 @@ export const globalTableJoinOperator =
       const row = key === null ? undefined : context.task.globalRow(table, key);
       if (row === undefined) context.unmatched();
       if (row !== undefined || kind !== 'join')
-        context.emit(eventWithMappedValue(event, (value) => requireSynchronous(join(value, row))));
+        context.emit(eventWithComputedValue(event, requireSynchronous(join(event.value, row))));
     },
   });
 
