@@ -38,6 +38,18 @@ export interface SchemaFinding {
 export const schemaFindingText = ({ path, message }: SchemaFinding): string =>
   path === '' ? message : `${path}: ${message}`;
 
+export interface SchemaReaderOptions {
+  /** The reader is a typed topic's, which drops the properties that a closed JSON object lacks. */
+  readonly isTyped?: boolean;
+}
+
+/** Where a writer's schema stands among the versions of its subject. By default, it comes just before the reader's. */
+export interface SchemaHistory {
+  /** The versions before the reader's, oldest first. They show which fields were once missing. */
+  readonly versions?: readonly Schema[];
+  readonly isWriterNewer?: boolean;
+}
+
 /** A parsed Avro, Protobuf or JSON schema. A `writer` schema passed to its methods must have the same format. */
 export interface Schema {
   readonly type: SchemaType;
@@ -54,9 +66,9 @@ export interface Schema {
   /** The full name of the Avro record or Protobuf message, or JSON Schema's `title`, for subject name strategies. */
   recordName(message: readonly number[]): string | undefined;
   /** Lists the reasons why this schema cannot read all data written with `writer`. Empty if it can. */
-  incompatibilities(writer: Schema): SchemaFinding[];
+  incompatibilities(writer: Schema, options?: SchemaReaderOptions): SchemaFinding[];
   /** Lists the fields where this schema would silently misread data written with `writer`, as by rounding it. */
-  warnings(writer: Schema): SchemaFinding[];
+  warnings(writer: Schema, history?: SchemaHistory): SchemaFinding[];
   /** The first reason why the payload is invalid. Never throws. */
   check(payload: PayloadWithoutSchemaId): SchemaFinding | undefined;
   /** The first reason why this schema cannot read one payload of `writer`. Never throws. */

@@ -216,6 +216,9 @@ test('a generated module has the registered schemas, and check finds a change in
   const renamed = file('renamed.ts', code.replaceAll('cents', 'pence'));
   expect(await ends(3, `schema check ${renamed}`)).toMatch(/bills-value: incompatible.*\n.*pence/);
   const widened = file('widened.ts', code.replace(/(cents\W+type\W+)long/, '$1double'));
+  expect(await ends(3, `schema check ${widened}`)).toMatch(
+    /money: .*\n.*producer will not register/,
+  );
   expect(await ok(`schema register ${widened}`)).toMatch(/bills-value: registered.*version 2/);
   await ends(3, `${types} --check`);
   expect(await ends(1, `schema types --out ${file('own.ts', 'mine')}`)).toContain('not written by');

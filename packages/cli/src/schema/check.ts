@@ -42,7 +42,13 @@ export async function checkSchemas(
   files: readonly string[],
   options: CheckOptions,
 ): Promise<ExitCode> {
-  return report(context, await verdictsOn(context, files, options), options);
+  const verdicts = await verdictsOn(context, files, options);
+  for (const [candidate, { warnings, errors, compatibility }] of verdicts)
+    if (isTyped(candidate, verdicts.keys()) && warnings.length > 0 && compatibility !== 'NONE')
+      errors.push(
+        'a producer will not register this edit; if it is meant, use "relevo schema register"',
+      );
+  return report(context, verdicts, options);
 }
 
 export async function registerSchemas(
@@ -96,6 +102,12 @@ const mayRenew = ({ type, text, uses }: CandidateSchema): boolean =>
   uses?.[0] !== undefined &&
   uses.every(({ part }) => part === 'value');
 
+/** Whether the schema is that of a typed topic from a module, or is only referenced beside one. */
+function isTyped(candidate: CandidateSchema, all: Iterable<CandidateSchema>): boolean {
+  const users = candidate.uses ? [candidate] : [...all];
+  return users.some(({ uses = [] }) => uses.some(({ reader }) => reader !== undefined));
+}
+
 async function verdictsOn(
   context: CommandContext,
   files: readonly string[],
@@ -106,14 +118,16 @@ async function verdictsOn(
   const { schemas } = (await context.connect()).admin;
   const paths = files.map((file) => expandHomeInPathOption(file, context.host.env));
   const verdicts: Verdicts = new Map();
-  for (const candidate of await loadCandidateSchemas(paths, options, schemas)) {
+  const candidates = await loadCandidateSchemas(paths, options, schemas);
+  for (const candidate of candidates) {
     const { subject, type, uses } = candidate;
     if (options.records === true && uses?.length === 0)
       throw usageError(`--records needs the --topic of the subject ${subject}`);
     try {
       const parse = (): Schema => parseSchema(type, sourceOf(candidate), { strict: true });
       const schema = parseImported(type, sourceOf(candidate));
-      const verdict = await verdictOn(schemas, requestOf(candidate, verdicts), parse);
+      const request = { ...requestOf(candidate, verdicts), typed: isTyped(candidate, candidates) };
+      const verdict = await verdictOn(schemas, request, parse);
       // With --existing, the subject must already be registered. Schemas that are only referenced
       // by other schemas are exempt, because a new version may add a new reference.
       if (options.existing === true && verdict.status === 'new' && uses !== undefined)

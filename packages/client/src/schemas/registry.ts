@@ -183,7 +183,15 @@ export class SchemaRegistryClient {
         versions.set(key, found);
         references.push({ ...reference, version: found.version });
       }
-      return this.#admin[method]({ subject, type, text, references, metadata, ...call });
+      return this.#admin[method]({
+        subject,
+        type,
+        text,
+        references,
+        metadata,
+        typed: true,
+        ...call,
+      });
     };
     return find;
   }

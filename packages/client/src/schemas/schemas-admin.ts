@@ -4,6 +4,7 @@ import * as wire from '@relevo/rpc/gen/client/schemas';
 import {
   isLibraryGeneratedJsonSchema,
   findVersionDerivedFromSameSchema,
+  replacesDefaults,
 } from '@relevo/schema/json/derived/versions';
 import { SCHEMA_TYPES } from '@relevo/schema/schema';
 import type { SchemaType } from '@relevo/schema/schema';
@@ -185,7 +186,11 @@ export class SchemasAdmin {
         if (stored?.type === 'JSON') all.unshift({ version, text: stored.text });
       }
       const found = findVersionDerivedFromSameSchema(request.text, all);
-      if (found) return { version: found.version, isRenewable: found === all[0] };
+      if (found) {
+        // A default may differ from host to host, and must not add a version for each.
+        const isRenewable = found === all[0] && !replacesDefaults(request.text, found.text);
+        return { version: found.version, isRenewable };
+      }
     }
     return { version: await exact, isRenewable: false };
   }

@@ -65,6 +65,12 @@ export function subjectSettingsOf(
   };
 }
 
+/** Whether someone has set a compatibility level for the subject, its context or the whole registry. */
+export const hasChosenCompatibility = (state: SchemasState, subject: string): boolean =>
+  [subject, schemaContextOfSubject(subject), GLOBAL_SETTINGS_SCHEMA_CONTEXT].some((scope) =>
+    subjectSettingsOf(state, scope).own.includes('compatibility'),
+  );
+
 /** The name of an internal setting of a schema subject. It records which mirror has copied the subject. */
 export const SUBJECT_MIRROR_SETTING = 'mirror';
 

@@ -1,7 +1,8 @@
 /** Finds schema changes that Avro allows but that alter data, such as reading a `long` as a `float`. */
+import { exactJsonText } from '../exact-json.ts';
 import { PayloadError } from '../schema.ts';
 import type { SchemaFinding } from '../schema.ts';
-import type { AvroType } from './avro-type.ts';
+import type { AvroRecordField, AvroType } from './avro-type.ts';
 import { AvroValueEncoder } from './encoder.ts';
 import {
   AVRO_COMPATIBILITY_FINDINGS_MAX,
@@ -16,6 +17,13 @@ export function avroEvolutionWarnings(readerRoot: AvroType, writerRoot: AvroType
   const encoder = new AvroValueEncoder(AVRO_WORK_STEPS_MAX / 2);
   const seen = new AvroTypePairMap<true>();
   const findings: SchemaFinding[] = [];
+
+  function defaultOf(field: AvroRecordField): string | undefined {
+    if (field.default === undefined) return undefined;
+    const text = exactJsonText(field.default, { sorted: true });
+    resolution.spend(text.length);
+    return text;
+  }
 
   function visit(expected: AvroType, writer: AvroType, path: string, depth: number): void {
     resolution.spend(20, depth);
@@ -33,7 +41,15 @@ export function avroEvolutionWarnings(readerRoot: AvroType, writerRoot: AvroType
 
     const { targets, added } = resolution.plan(reader, writer);
     for (const [source, fields] of targets)
-      for (const { name, type } of fields) visit(type, source.type, `${path}.${name}`, depth + 1);
+      for (const field of fields) {
+        const [before, now] = [defaultOf(source), defaultOf(field)];
+        if (before && now && before !== now && findings.length < AVRO_COMPATIBILITY_FINDINGS_MAX)
+          findings.push({
+            path: `${path}.${field.name}`,
+            message: `the default changes from ${before.slice(0, 100)} to ${now.slice(0, 100)}, so records without the field get another value`,
+          });
+        visit(field.type, source.type, `${path}.${field.name}`, depth + 1);
+      }
     const dropped = targets.filter(([, fields]) => fields.length === 0).map(([source]) => source);
     for (const field of added) {
       if (field.default === undefined || findings.length >= AVRO_COMPATIBILITY_FINDINGS_MAX)

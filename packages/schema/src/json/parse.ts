@@ -4,6 +4,8 @@ import { canonicalJsonKey } from '../key-form.ts';
 import { PayloadError, SchemaError } from '../schema.ts';
 import type {
   SchemaFinding,
+  SchemaHistory,
+  SchemaReaderOptions,
   SchemaParseOptions,
   PayloadWithoutSchemaId,
   Schema,
@@ -11,6 +13,7 @@ import type {
 } from '../schema.ts';
 import { compileJsonSchema } from './compile.ts';
 import { reachableJsonSchemaNodes } from './derived/closed-form.ts';
+import { changedDefaults } from './derived/changed-defaults.ts';
 import { jsonSchemaNotesOf } from './derived/notes.ts';
 import { derivedSchemaIncompatibilities } from './derived/versions.ts';
 import { jsonSchemaTitle } from './node.ts';
@@ -70,12 +73,16 @@ class JsonSchema implements Schema {
     return jsonSchemaTitle(this.#root);
   }
 
-  incompatibilities(writer: Schema): SchemaFinding[] {
-    return derivedSchemaIncompatibilities(this.#root, this.#rootOf(writer));
+  incompatibilities(writer: Schema, { isTyped }: SchemaReaderOptions = {}): SchemaFinding[] {
+    return derivedSchemaIncompatibilities(this.#root, this.#rootOf(writer), isTyped || undefined);
   }
 
-  warnings(writer: Schema): SchemaFinding[] {
-    return jsonSchemaEvolutionWarnings(this.#root, this.#rootOf(writer));
+  warnings(writer: Schema, { versions = [] }: SchemaHistory = {}): SchemaFinding[] {
+    const roots = versions.map((version) => this.#rootOf(version));
+    return [
+      ...jsonSchemaEvolutionWarnings(this.#root, this.#rootOf(writer)),
+      ...changedDefaults(this.#root, this.#rootOf(writer), roots),
+    ];
   }
 
   check(payload: PayloadWithoutSchemaId): SchemaFinding | undefined {

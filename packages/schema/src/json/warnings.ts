@@ -3,6 +3,7 @@ import { exactJsonText } from '../exact-json.ts';
 import { schemaFindingText } from '../schema.ts';
 import type { SchemaFinding } from '../schema.ts';
 import { SchemaWorkBudget, SchemaWorkBudgetError } from './budget.ts';
+import { jsonSchemaNotesOf } from './derived/notes.ts';
 import { JsonSchemaEquivalence } from './equivalence.ts';
 import { clippedText, expandAllOfAndRefs, jsonEqualityKey, jsonPathText } from './node.ts';
 import type { JsonSchemaNode } from './node.ts';
@@ -63,6 +64,12 @@ export function jsonSchemaEvolutionWarnings(
           message: `if this is a new name for ${jsonPathText([lost])}, the values of old records do not follow it; keep the old name`,
         });
       }
+      for (const name of jsonSchemaNotesOf(read.raw, 'computed'))
+        if (!before.properties.has(name))
+          found.push({
+            path: jsonPathText([...path, name]),
+            message: `old records lack ${jsonPathText([name])}, and its default is computed, so each reading gives them another value; make it optional`,
+          });
       for (const [name, each] of now.properties)
         visit(each, before.properties.get(name), [...path, name]);
       for (const [index, each] of now.prefixItems.entries())

@@ -55,14 +55,36 @@ function defaultOf({ desc: { proto }, enum: values, scalar }: ProtoFieldLayout):
     : text.replace(/^(0|false)$/, '').replace('true', '1');
 }
 
+/** Returns, by type, the writer's fields that the reader has dropped without reserving their numbers. */
+function unreservedDrops(
+  reader: ProtoMessageLayout,
+  writer: ProtoMessageLayout,
+): Map<string, ProtoFieldLayout> {
+  const reserved = reader.desc?.proto.reservedRange.toSorted((a, b) => a.start - b.start) ?? [];
+  const dropped = writer.fields.filter(
+    ({ name, number }) =>
+      !reader.byNumber.has(number) && !reader.byName.has(name) && !isInRanges(reserved, number),
+  );
+  return new Map(dropped.map((field) => [protoFieldTypeName(field), field]));
+}
+
+/** What the comparison needs of a `SchemaHistory`. */
+interface History {
+  /** The last version before the reader's. A field that it lacks was removed, and not just renamed. */
+  readonly previous: CompiledProtoSchema | undefined;
+  readonly isWriterNewer: boolean;
+}
+
 export class ProtobufSchemaComparison {
   readonly incompatibilities: SchemaFinding[] = [];
   readonly warnings: SchemaFinding[] = [];
   /** The queue of type pairs to compare, each once. It grows during the iteration, which avoids recursion. */
   readonly #pairs = new Map<string, () => void>();
+  readonly #history: History;
   #steps = 0;
 
-  constructor(reader: CompiledProtoSchema, writer: CompiledProtoSchema) {
+  constructor(reader: CompiledProtoSchema, writer: CompiledProtoSchema, history: History) {
+    this.#history = history;
     const [from, to] = [writer.file.proto.package, reader.file.proto.package];
     if (from !== to)
       this.#refuse(
@@ -113,6 +135,7 @@ export class ProtobufSchemaComparison {
     const keptOneofs = new Set(oneofs.map(({ name }) => name));
     for (const { desc, number } of writer.fields)
       if (desc.oneof && reader.byNumber.has(number)) keptOneofs.add(desc.oneof.name);
+    const previous = this.#history.previous?.layouts.get(writer.name);
     for (const written of writer.fields) {
       const path = pathOf(written);
       const read = reader.byNumber.get(written.number);
@@ -123,15 +146,28 @@ export class ProtobufSchemaComparison {
           `the number changes from ${written.number} to ${namesake.number}, so the value is ${read ? `read as ${read.name}` : 'lost'}`,
         );
       }
+      if (read && read.name !== written.name && previous?.byNumber.has(read.number) === false)
+        this.#warn(
+          pathOf(read),
+          `the number ${read.number} belonged to the removed field ${written.name}, whose values it would get; use a new number`,
+        );
       if (read !== undefined) this.#field(pathOf(read), read, written);
       else if (written.label === 'required')
         this.#refuse(path, 'REQUIRED_FIELD_REMOVED', 'the reader lacks this required field');
       else if (keptOneofs.has(written.desc.oneof?.name ?? ''))
         this.#refuse(path, 'ONEOF_FIELD_REMOVED', 'the reader lacks this field of a oneof');
     }
+    const dropped = unreservedDrops(reader, writer);
     for (const read of reader.fields.filter(({ number }) => !writer.byNumber.has(number))) {
       if (read.label === 'required')
         this.#refuse(pathOf(read), 'REQUIRED_FIELD_ADDED', 'the writer lacks this required field');
+      if (this.#history.isWriterNewer) continue;
+      const old = dropped.get(protoFieldTypeName(read));
+      if (old)
+        this.#warn(
+          pathOf(read),
+          `if this is a new name for ${old.name}, keep its number ${old.number}, or its values are lost; otherwise reserve that number`,
+        );
       if (isInRanges(reserved, read.number))
         this.#warn(
           pathOf(read),

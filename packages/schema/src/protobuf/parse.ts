@@ -8,6 +8,7 @@ import type {
   SchemaParseOptions,
   PayloadWithoutSchemaId,
   Schema,
+  SchemaHistory,
   SchemaSource,
 } from '../schema.ts';
 import { checkProtobufPayload, likelyProtobufMessageTypes } from './check.ts';
@@ -67,8 +68,8 @@ class ProtobufSchema implements Schema {
     return this.#compare(writer).incompatibilities;
   }
 
-  warnings(writer: Schema): SchemaFinding[] {
-    return this.#compare(writer).warnings;
+  warnings(writer: Schema, history?: SchemaHistory): SchemaFinding[] {
+    return this.#compare(writer, history).warnings;
   }
 
   check(payload: PayloadWithoutSchemaId): SchemaFinding | undefined {
@@ -122,8 +123,15 @@ class ProtobufSchema implements Schema {
     return protoMessagesAtIndexes(this.#compiled.file, this.#compiled.layouts, message);
   }
 
-  #compare(writer: Schema): ProtobufSchemaComparison {
+  #compare(
+    writer: Schema,
+    { versions, isWriterNewer = false }: SchemaHistory = {},
+  ): ProtobufSchemaComparison {
     assert(writer instanceof ProtobufSchema, 'only schemas of one type are compared');
-    return new ProtobufSchemaComparison(this.#compiled, writer.#compiled);
+    const previous = versions?.at(-1);
+    return new ProtobufSchemaComparison(this.#compiled, writer.#compiled, {
+      previous: previous instanceof ProtobufSchema ? previous.#compiled : undefined,
+      isWriterNewer,
+    });
   }
 }

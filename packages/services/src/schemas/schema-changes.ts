@@ -28,6 +28,7 @@ import type { RetryDeps } from '../core/failover-retries.ts';
 import type { SubmittedSchema, NewSchema } from './submitted-schema.ts';
 import { checkSubjectName, toVersionedSchema } from './schema-service.ts';
 import type { SchemaService, SchemaServiceDeps, VersionedSchema } from './schema-service.ts';
+import { refuseTypedEdit } from './typed-edit.ts';
 
 /** How long a change of the registry is retried while concurrent changes keep making it stale. */
 const CONTENTION_MAX_MS = 10_000;
@@ -155,6 +156,10 @@ export class SchemaRegistryWriter {
           `Schema being registered is incompatible with an earlier schema for subject "${subject}", details: ` +
             `[${found.slice(0, 5).join('; ')}]. The level is ${subjectSettingsOf(state, subject).compatibility}`,
         );
+      }
+      if (request.typed === true) {
+        const work = candidate.typedFindings(parsed);
+        refuseTypedEdit(subject, await threadBudget.run(caller, 'schema check', work));
       }
     }
     const schema = candidate.toStored(cryptography);

@@ -228,6 +228,10 @@ export class SchemaService {
     const isNew = candidate.registered() === undefined;
     if (isNew)
       await threadBudget.step(caller, 'schema check', () => candidate.checkStrictly(request.text));
+    if (request.typed === true && isNew && only === undefined) {
+      const found = await threadBudget.run(caller, 'schema check', candidate.typedFindings(parsed));
+      return { compatibility, ...found };
+    }
     // A schema that is already registered counts as compatible, because registering it again would
     // return its existing version without a check. It is checked anyway if the request names a
     // version to compare with.

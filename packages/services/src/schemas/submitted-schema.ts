@@ -14,6 +14,7 @@ import type {
 } from '@relevo/controller/parts/schemas';
 import {
   LATEST_SCHEMA_VERSION,
+  hasChosenCompatibility,
   requireSubjectVersion,
   schemaOfSubjectVersion,
   subjectSettingsOf,
@@ -36,6 +37,8 @@ import {
 } from './contracts.ts';
 import { transitiveSchemaReferences, parseSchemaWithReferences } from './parsed-schemas.ts';
 import type { ReferencedSchema, ParsedSchemaCache } from './parsed-schemas.ts';
+import { judgeTypedEdit } from './typed-edit.ts';
+import type { SchemaFindings } from './typed-edit.ts';
 
 const FINDINGS_MAX = 100;
 const REASON_LENGTH_MAX = 400;
@@ -46,6 +49,7 @@ export interface NewSchema extends Omit<StoredSchema, 'digest' | 'context' | 'un
   readonly subject: string;
   readonly version: number;
   readonly normalize: boolean;
+  readonly typed?: boolean;
 }
 
 export interface SchemaSearchOptions {
@@ -245,18 +249,51 @@ export class SubmittedSchema {
    */
   *warnings(parsed: ParsedSchemaCache, only?: SchemaVersion): InterruptibleWork<string[]> {
     const found = new Map<string, string>();
+    const comparable = yield* this.#comparableVersions(parsed, only);
+    const versions = [...comparable.values()];
+    for (const [version, old] of comparable) {
+      for (const text of this.#schema.warnings(old, { versions }).map(schemaFindingText))
+        if (found.has(text) || found.size < FINDINGS_MAX)
+          found.set(text, `data of version ${version}: ${text}`);
+      yield;
+    }
+    return [...found.values()];
+  }
+
+  /** Judges the submitted schema as the definition of a typed topic. See `typed-edit.ts`. */
+  *typedFindings(parsed: ParsedSchemaCache): InterruptibleWork<SchemaFindings> {
+    const { state } = this;
+    const { subject } = this.#canonical;
+    const { compatibility } = subjectSettingsOf(state, subject);
+    const found: SchemaFindings = { incompatibilities: [], warnings: [] };
+    if (compatibility === 'NONE') return found;
+    found.incompatibilities.push(...(yield* this.incompatibilities(parsed)));
+    const level = hasChosenCompatibility(state, subject) ? compatibility : undefined;
+    const comparable = yield* this.#comparableVersions(parsed);
+    const edit = { schema: this.#schema, versions: [...comparable.values()], level };
+    for (const [version, old] of [...comparable].reverse()) {
+      if (found.incompatibilities.length > 0) break;
+      const more = yield* judgeTypedEdit(edit, old, version);
+      found.incompatibilities.push(...more.incompatibilities.slice(0, FINDINGS_MAX));
+      found.warnings.push(...more.warnings.slice(0, FINDINGS_MAX - found.warnings.length));
+    }
+    return found;
+  }
+
+  /** Parses the subject's versions that have the submitted schema's format, and returns them by their numbers. */
+  *#comparableVersions(
+    parsed: ParsedSchemaCache,
+    only?: SchemaVersion,
+  ): InterruptibleWork<Map<number, Schema>> {
+    const found = new Map<number, Schema>();
     for (const one of only ? [only] : subjectVersionsOf(this.state, this.#canonical.subject)) {
       const old = schemaForCompatibilityCheck(
         parsed.get(this.state, schemaOfSubjectVersion(this.state, one)),
       );
       yield;
-      if (typeof old === 'string' || old.type !== this.#schema.type) continue;
-      for (const text of this.#schema.warnings(old).map(schemaFindingText))
-        if (found.has(text) || found.size < FINDINGS_MAX)
-          found.set(text, `data of version ${one.version}: ${text}`);
-      yield;
+      if (typeof old !== 'string' && old.type === this.#schema.type) found.set(one.version, old);
     }
-    return [...found.values()];
+    return found;
   }
 
   /**

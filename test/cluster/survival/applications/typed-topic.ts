@@ -4,8 +4,8 @@ import type { Site } from '../site.ts';
 const INPUTS_MAX = 100;
 
 /**
- * Each batch of inputs registers a new version of an Avro schema, with a flag for each input. The batches have equal
- * payloads, so only the right schema tells a record's input.
+ * Each batch of inputs registers a new version of an Avro schema, which ends with the flags of those inputs. The
+ * batches have equal payloads, so only the right schema tells a record's input.
  */
 export function typedTopic(): Application {
   let runs = 0;
@@ -17,7 +17,7 @@ export function typedTopic(): Application {
     },
     async run(site, stopped) {
       got = [];
-      const topics = [topicOf(site, [...Array(INPUTS_MAX).keys()])];
+      const topics = [topicOf(site, [])];
       const consumer = site.relevo.consumer({ group: `audit-${runs++}`, topics, from: 'earliest' });
       void stopped.then(() => consumer.close());
       for await (const { value } of consumer)
@@ -34,7 +34,11 @@ export function typedTopic(): Application {
 const flagOf = (id: number) => `is${id}`;
 
 function topicOf({ libraries }: Site, ids: number[]) {
-  const fields = ids.map((id) => ({ name: flagOf(id), type: 'boolean', default: false }) as const);
+  // Every version has all flags, because one that replaced them would be refused as a rename.
+  const others = [...Array(INPUTS_MAX).keys()].filter((id) => !ids.includes(id));
+  const fields = [...others, ...ids].map(
+    (id) => ({ name: flagOf(id), type: 'boolean', default: false }) as const,
+  );
   const value = libraries.avro.avro({ type: 'record', name: 'Flags', fields });
   return libraries.client.defineTopic('flags', { value });
 }

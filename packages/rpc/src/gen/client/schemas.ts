@@ -745,6 +745,11 @@ export interface NewSchema {
   readonly guid: string;
   /** If `subject` names no context, it is in the context of this topic. */
   readonly topic: string;
+  /**
+   * It is the definition of a typed topic. Unless the level is NONE, it is compared with every version, and
+   * RegisterSchema also refuses what CheckSchema warns of. If no level is set, that includes what old readers cannot read.
+   */
+  readonly typed: boolean;
 }
 
 /** Creates a NewSchema. Missing fields get proto3's default. */
@@ -760,6 +765,7 @@ export const newSchema = (init: Partial<NewSchema> = {}): NewSchema => ({
   version: init.version ?? 0,
   guid: init.guid ?? '',
   topic: init.topic ?? '',
+  typed: init.typed ?? false,
 });
 
 export const NewSchemaCodec: MessageCodec<NewSchema> = messageCodec(
@@ -782,6 +788,7 @@ function sizeNewSchema(message: NewSchema, encoder: Encoder): number {
   if (message.version !== 0) size += 1 + int32Size(message.version);
   if (message.guid !== '') size += 1 + encoder.stringSize(message.guid);
   if (message.topic !== '') size += 1 + encoder.stringSize(message.topic);
+  if (message.typed) size += 1 + 1;
   return size;
 }
 
@@ -831,6 +838,10 @@ function writeNewSchema(message: NewSchema, encoder: Encoder): void {
     encoder.byte(90);
     encoder.string(message.topic);
   }
+  if (message.typed) {
+    encoder.byte(96);
+    encoder.bool(message.typed);
+  }
 }
 
 function readNewSchema(decoder: Decoder, end: number): NewSchema {
@@ -845,6 +856,7 @@ function readNewSchema(decoder: Decoder, end: number): NewSchema {
   let version: number = 0;
   let guid: string = '';
   let topic: string = '';
+  let typed: boolean = false;
   while (decoder.at < end) {
     const tag = decoder.uint32();
     switch (tag) {
@@ -881,6 +893,9 @@ function readNewSchema(decoder: Decoder, end: number): NewSchema {
       case 90:
         topic = decoder.string();
         break;
+      case 96:
+        typed = decoder.bool();
+        break;
       default:
         decoder.skip(tag);
     }
@@ -898,6 +913,7 @@ function readNewSchema(decoder: Decoder, end: number): NewSchema {
     version,
     guid,
     topic,
+    typed,
   };
 }
 

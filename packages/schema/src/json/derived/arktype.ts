@@ -4,7 +4,7 @@ import type { JsonObject } from '../../exact-json.ts';
 import { ALL_JSON_TYPE_BITS, ANY_JSON_SCHEMA } from '../node.ts';
 import type { JsonSchemaNode } from '../node.ts';
 import { findClosableObjectSchemas } from './closed-form.ts';
-import { markComputedDefault } from './defaults.ts';
+import { noteDefault } from './defaults.ts';
 import { addJsonSchemaNote, markUndefinablePropsOptionalInSchema } from './notes.ts';
 import { typeNotInJsonError } from './refusals.ts';
 
@@ -82,7 +82,7 @@ export function annotateArkTypeFormatsAndDefaults(
       const defaults = new Set(
         alike.filter((each) => each.key === key).map((each) => each.default),
       );
-      if (defaults.size === 1) markComputedDefault(raw, key, [...defaults][0]);
+      if (defaults.size === 1) noteDefault(raw, key, [...defaults][0]);
     }
     for (const { props } of structures.filter(isThis)) {
       for (const { key, required, value } of props) {

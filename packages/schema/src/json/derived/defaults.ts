@@ -1,6 +1,6 @@
-/** Detects computed defaults, such as `() => Date.now()`, by calling them. Schema libraries do not mark them. */
+/** Records defaults in notes. Computed ones, such as `() => Date.now()`, are detected by calling them. */
 import type { JsonObject } from '../../exact-json.ts';
-import { jsonRoundTrip, tryConvertValue } from '../parts/part.ts';
+import { REJECTED_BY_SUBSCHEMA, jsonRoundTrip, tryConvertValue } from '../parts/part.ts';
 import { isDeepEqual } from '../deep-equal.ts';
 import { addJsonSchemaNote } from './notes.ts';
 
@@ -11,11 +11,21 @@ const PRESENT_MS = 5_000;
  */
 const PAST_MS = Date.UTC(2025, 0);
 
-/** Marks the property `name` as computed if its default `make` is a function that varies or returns the time. */
-export function markComputedDefault(object: JsonObject, name: string, make: unknown): void {
-  if (typeof make !== 'function') return;
-  const [first, second] = [0, 1].map(() => tryConvertValue(() => jsonRoundTrip(make()), undefined));
-  if (!isDeepEqual(first, second) || isPresent(first)) addJsonSchemaNote(object, 'computed', name);
+/** A default with a date from 2020 to 2089 may be "today", and so differ at the next start. */
+const RECENT_DATE = /20[2-8]\d-\d\d-\d\d/;
+
+/** Notes the default of the property `name`, which is a value or a function: as computed, or with its constant value. */
+export function noteDefault(object: JsonObject, name: string, given: unknown): void {
+  if (given === undefined) return;
+  const make = (): unknown => jsonRoundTrip(typeof given === 'function' ? given() : given);
+  const [first, second] = [0, 1].map(() => tryConvertValue(make, undefined));
+  if (!isDeepEqual(first, second) || isPresent(first)) {
+    if (typeof given === 'function') addJsonSchemaNote(object, 'computed', name);
+  } else if (first !== REJECTED_BY_SUBSCHEMA) {
+    const text = JSON.stringify(first);
+    if (!RECENT_DATE.test(text))
+      addJsonSchemaNote(object, 'default', `${name.replaceAll(':', '%3A')}:${text}`);
+  }
 }
 
 function isPresent(value: unknown): boolean {

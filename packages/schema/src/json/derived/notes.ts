@@ -18,6 +18,8 @@ type Note =
   | 'undefined'
   /** Names a property whose default differs at each parse, such as `Date.now()`, so records must include it. */
   | 'computed'
+  /** Gives a property's constant default, as `NAME:JSON`. A colon in the name is written as `%3A`. */
+  | 'default'
   /** Marks a union branch that the user declared as a strict object, which rejects unknown properties. */
   | 'strict'
   /** Names a keyword that the schema library checks its own way: for its `minLength`, an emoji is two characters. */

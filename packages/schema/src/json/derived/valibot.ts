@@ -1,7 +1,7 @@
 /** Configures Valibot's JSON Schema converter, which by default throws for rules that JSON Schema cannot express. */
 import { types } from 'node:util';
 import type { JsonObject } from '../../exact-json.ts';
-import { markComputedDefault } from './defaults.ts';
+import { noteDefault } from './defaults.ts';
 import { addJsonSchemaNote, markUndefinablePropsOptionalInSchema } from './notes.ts';
 import { typeNotInJsonError } from './refusals.ts';
 
@@ -48,7 +48,7 @@ export const VALIBOT_TO_JSON_SCHEMA_OPTIONS: Record<string, unknown> = {
       addJsonSchemaNote(json, 'varies', 'oneOf');
     }
     for (const [name, entry] of Object.entries(entries)) {
-      markComputedDefault(json, name, entry.default);
+      noteDefault(json, name, entry.default);
       if ([json['required']].flat().includes(name) && takesUndefined(entry))
         markUndefinablePropsOptionalInSchema(json, name);
     }

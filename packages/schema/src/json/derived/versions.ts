@@ -9,6 +9,7 @@ import { jsonSchemaIncompatibilities } from '../compatibility.ts';
 import { compileJsonSchema } from '../compile.ts';
 import type { JsonSchemaNode } from '../node.ts';
 import { compileJsonSchemaPattern } from '../pattern.ts';
+import { changedDefaults, haveSameDefaults } from './changed-defaults.ts';
 import { findClosableObjectSchemas, withAdditionalPropertiesFalse } from './closed-form.ts';
 import { normalizeDerivedSchema } from './drift.ts';
 import { fnv1a64Digest } from './formats.ts';
@@ -21,18 +22,18 @@ export const isLibraryGeneratedJsonSchema = (text: string): boolean =>
 export function derivedSchemaIncompatibilities(
   reader: JsonSchemaNode,
   writer: JsonSchemaNode,
-  drops = true,
+  drops: boolean = libraryOf(reader) !== undefined,
 ): SchemaFinding[] {
   const library = libraryOf(reader);
   const unnoted = [reader, writer].filter((root) => libraryOf(root) === undefined);
-  if (unnoted.length === 2) return jsonSchemaIncompatibilities(reader, writer);
+  if (unnoted.length === 2) return jsonSchemaIncompatibilities(reader, writer, { drops });
   const lacksNotes = unnoted.some(seemsDerived);
   return jsonSchemaIncompatibilities(
     reader,
     lacksNotes && library ? (reclosed(writer) ?? writer) : writer,
     {
       isTyped: library !== undefined,
-      drops: drops && library !== undefined,
+      drops,
       takesFirstBranch: library !== undefined && library !== 'arktype',
       adapt: (node, written, budget) =>
         library || lacksNotes ? normalizeDerivedSchema(node, written, lacksNotes, budget) : node,
@@ -42,7 +43,7 @@ export function derivedSchemaIncompatibilities(
 
 /**
  * Finds the registered version that was generated from the same zod, Valibot or ArkType schema as
- * `text`, ignoring descriptions and library or SDK versions. `versions` must be sorted newest
+ * `text`, ignoring descriptions, library or SDK versions, and defaults that no record depends on. `versions` must be sorted newest
  * first.
  */
 export function findVersionDerivedFromSameSchema<Version extends { readonly text: string }>(
@@ -58,13 +59,20 @@ export function findVersionDerivedFromSameSchema<Version extends { readonly text
   const [plain] = jsonSchemaNotesOf(own.raw, 'plain');
   const reads = (reader: JsonSchemaNode, writer: JsonSchemaNode): boolean =>
     derivedSchemaIncompatibilities(reader, writer, false).length === 0;
+  const isAlike = ({ root }: (typeof all)[number]): boolean => reads(own, root) && reads(root, own);
+  const twin = all.find((each) => haveSameDefaults(own, each.root) && isAlike(each));
+  const roots = all.map(({ root }) => root);
+  if (!twin && roots.some((root) => changedDefaults(own, root, roots).length > 0)) return undefined;
   // Several versions may match. Prefer the one that an older Relevo SDK would have registered: a
   // key's bytes include the schema id, so another id would move keys to other partitions.
   const found =
-    all.find(({ root }) => rawJsonSchemaDigestOf(root) === plain) ??
-    all.find(({ root }) => reads(own, root) && reads(root, own));
+    all.find(({ root }) => rawJsonSchemaDigestOf(root) === plain) ?? twin ?? all.find(isAlike);
   return found?.version;
 }
+
+/** Whether a registered `version` has constant defaults, and `text` has others. */
+export const replacesDefaults = (text: string, version: string): boolean =>
+  version.includes('relevo:default=') && !haveSameDefaults(rootOf(text), rootOf(version));
 
 export const rawJsonSchemaDigestOf = ({ raw }: JsonSchemaNode): string =>
   fnv1a64Digest(exactJsonText(raw, { sorted: true }));

@@ -4,7 +4,7 @@ import { isJsonObject } from '../../exact-json.ts';
 import type { JsonObject } from '../../exact-json.ts';
 import { SchemaError } from '../../schema.ts';
 import { jsonPathText } from '../node.ts';
-import { markComputedDefault } from './defaults.ts';
+import { noteDefault } from './defaults.ts';
 import { addJsonSchemaNote, markUndefinablePropsOptionalInSchema } from './notes.ts';
 import { ASYNC_SCHEMA_UNSUPPORTED_MESSAGE, typeNotInJsonError } from './refusals.ts';
 
@@ -135,7 +135,7 @@ function stateRequired(shape: Record<string, Zod>, json: JsonObject): void {
   const required = fields.filter(([, field]) => !isOptional(field)).map(([name]) => name);
   if (required.length > 0 || 'required' in json) json['required'] = required;
   for (const [name, field] of fields) {
-    markComputedDefault(json, name, () => defaultOf(field));
+    noteDefault(json, name, () => defaultOf(field));
     if (takesUndefined(field)) markUndefinablePropsOptionalInSchema(json, name);
     else if (
       layersOf(field).some((each) => isZodPreprocess(each) || each._zod.def.type === 'catch')
@@ -184,7 +184,7 @@ function layersOf(type: Zod): Zod[] {
 function defaultOf({ _zod: { def } }: Zod): unknown {
   if ('defaultValue' in def) return def.defaultValue;
   const inner = def.innerType ?? def.in;
-  return inner ? defaultOf(inner) : null;
+  return inner ? defaultOf(inner) : undefined;
 }
 
 const isOptional = (type: Zod): boolean =>
