@@ -50,7 +50,9 @@ test.each(LIBRARIES.flatMap((library) => [1, 2, 5].map((seed) => [library, seed]
     const topic = (name: string) =>
       defineTopic(`${id}-${name}`, { key: schema, value: schema, takes: 'input' });
     const plain = (name: string) => defineTopic(`${id}-${name}`, { value: schema });
-    const [sent, streamed, processed] = [topic('a'), plain('b'), plain('c')];
+    const [sent, streamed] = [topic('a'), plain('b')];
+    // A bare number that a handler sends could be in either unit.
+    const processed = defineTopic(`${id}-c`, { value: schema, takes: 'output' });
     const [posted, dead] = [plain('d'), plain('e')];
     for (const each of [sent, streamed, processed, posted, dead])
       await admin.createTopic({ topic: each, partitions: 1 });
