@@ -50,6 +50,23 @@ test('a topic whose keys have no id in their bytes takes plain keys, in their pa
     }
   }));
 
+test('a typed producer does not move the plain keys that a topic has', () =>
+  staged({}, async (stage) => {
+    const { admin, producer } = stage;
+    await stage.create('orders', { 'schema.id.required': false }, 12);
+    const { partition } = await producer.send(PLAIN);
+    const record = { key: 7, value: { cents: 5 } };
+    await expect(producer.send({ topic: orders(), ...record })).rejects.toThrow(
+      "schemaIdIn: 'header'",
+    );
+    await expect(admin.createTopic({ topic: orders(), ifNotExists: true })).rejects.toThrow(
+      'has records',
+    );
+    const topic = defineTopic('orders', { key: z.int(), value: Order, schemaIdIn: 'header' });
+    expect(await producer.send({ topic, ...record })).toMatchObject({ partition });
+    expect(await producer.send(PLAIN)).toMatchObject({ partition });
+  }));
+
 test('a running producer stops when its subject is erased, and a new one registers it again', () =>
   staged({}, async (stage) => {
     await stage.create('orders', {});

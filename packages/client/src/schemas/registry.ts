@@ -6,21 +6,19 @@ import { SCHEMA_ID_HEADERS, encodeSchemaIdPrefix } from '@relevo/schema/framing'
 import type { SchemaId } from '@relevo/schema/framing';
 import type { SchemaType } from '@relevo/schema/schema';
 import type { SchemaDefinition } from '@relevo/schema/typed-schema';
-import type { ClientPorts } from '@relevo/client-connection/client-ports';
 import { RelevoError } from '@relevo/client-connection/errors';
 import type { ClientMetadataManager } from '@relevo/client-connection/client-metadata-manager';
 import { AdminRpcCaller } from '../admin-rpc-caller.ts';
 import type { AdminCallOptions } from '../admin-options.ts';
+import type { OffsetLookupDeps } from '../offset-lookup.ts';
+import { checkKeysStayPut } from './first-key-schema.ts';
 import { firstKeySchemaMetadata, hasAmbiguousKeyEncoding, keyCanonicalizerOf } from './keys.ts';
 import type { KeyedRecordInput } from './keys.ts';
 import { SchemasAdmin, undefinedIfNotFound } from './schemas-admin.ts';
 import type { RegisteredSchema, SchemaQuery, SubjectVersion } from './schemas-admin.ts';
 import type { RecordKeyValueAndHeaders, Topic, TopicPart } from './topic.ts';
 
-export interface SchemaRegistryClientDeps {
-  readonly ports: ClientPorts;
-  readonly metadata: ClientMetadataManager;
-}
+export type SchemaRegistryClientDeps = OffsetLookupDeps;
 
 /** The timeout of one request to the schema registry. */
 const ATTEMPT = { timeoutMs: 20_000 };
@@ -49,10 +47,10 @@ export const isSchemaPending = (error: unknown): error is SchemaPending =>
 const registries = new WeakMap<ClientMetadataManager, SchemaRegistryClient>();
 
 export function schemaRegistryOf(deps: SchemaRegistryClientDeps): SchemaRegistryClient {
+  const { ports, metadata, connections } = deps;
   const registry =
-    registries.get(deps.metadata) ??
-    new SchemaRegistryClient({ ports: deps.ports, metadata: deps.metadata });
-  registries.set(deps.metadata, registry);
+    registries.get(metadata) ?? new SchemaRegistryClient({ ports, metadata, connections });
+  registries.set(metadata, registry);
   return registry;
 }
 
@@ -92,6 +90,8 @@ export class SchemaRegistryClient {
         part === topic.key &&
         (await undefinedIfNotFound(this.#admin.get({ subject, ...call }))) !== undefined;
       const method = topic.register && !isFixed ? 'register' : 'lookUp';
+      if (part === topic.key && method === 'register' && !isEmpty)
+        await checkKeysStayPut(this.#deps, this.#admin, topic, options);
       const hasForms = part === topic.key && hasAmbiguousKeyEncoding(schema);
       const metadata =
         hasForms && method === 'register'

@@ -155,6 +155,8 @@ test(
     expect((await failure(mixed)).code).toBe('INVALID_RECORD');
     expect(await centsOf(scene)).toEqual([]);
 
+    // The aborted transaction has left offsets, and a first key schema needs an empty topic.
+    await scene.client.admin.deleteRecords({ topic: 'orders', before: 'latest' });
     await send({ key: z.int() }, { key: 1 });
     await send({ key: z.int(), register: false, tombstones: true }, { key: 1, value: null });
     await expect(send({ key: z.number() }, { key: 1 })).rejects.toThrow('their partitions');
