@@ -155,6 +155,8 @@ export class PreviousRowKeyFinder {
     if (isComplete && (!isOther || knowsOwners)) return earlier;
     // The caller refuses a deletion, for the columns that its key lacks.
     if (row === null || (isComplete && !changesRowKeyColumns(row, earlier))) return undefined;
+    // A record without a key names no other identity for its row than the target's key.
+    if (record.key === null) return undefined;
     const key = `the target's key (${columns.join(', ')})`;
     throw new RefusedError(
       isComplete
