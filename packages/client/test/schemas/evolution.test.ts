@@ -33,7 +33,7 @@ function editsOf(client: Relevo, format: Format) {
         message: expect.stringMatching(why),
       }),
     /** Registers as Confluent's serializers and `relevo schema register` do. */
-    register(...fields: Field[]) {
+    register: (...fields: Field[]) => {
       const { schemaType: type, definition } = topicWith(format, [id, ...fields]).value.schema;
       return client.admin.schemas.register({ subject, type, text: definition.text });
     },
