@@ -20,6 +20,7 @@ import { recordArchive } from './archive.ts';
 import { recordDelivery } from './delivery.ts';
 import { recordFailover } from './failover.ts';
 import { recordJobNames } from './job-names.ts';
+import { recordKeptWork } from './kept-work.ts';
 import { recordMirror } from './mirrors.ts';
 import { recordMoves } from './moves.ts';
 import { recordLastingJobs } from './lasting-jobs.ts';
@@ -98,6 +99,7 @@ try {
   await recordDelivery(relevo);
   await recordLastingJobs(relevo);
   await recordJobNames(relevo);
+  await recordKeptWork(relevo);
   await recordUndo(relevo);
   await recordSchedules(relevo);
   await recordSchemas(relevo);
@@ -133,6 +135,7 @@ try {
     hasDelivery: true,
     hasLastingJobs: true,
     hasJobNames: true,
+    hasKeptWork: true,
     hasMoves: true,
     hasSecurity: true,
     hasRateLimit: true,

@@ -9,6 +9,7 @@ import { ARCHIVE, readArchive } from './archive.ts';
 import { DELIVERY, DELIVERY_TOPICS, readDelivery } from './delivery.ts';
 import { FAILOVER, readFailover } from './failover.ts';
 import { NAMED_TOPIC, checkJobNames } from './job-names.ts';
+import { KEPT_TOPIC, checkKeptWork } from './kept-work.ts';
 import { MIRROR, readMirror } from './mirrors.ts';
 import { MOVES, finishMoves } from './moves.ts';
 import { LASTING_JOBS, LASTING_TOPIC, readLastingJobs } from './lasting-jobs.ts';
@@ -26,7 +27,7 @@ import { CONTEXTS, SCHEMAS, readContexts, readSchemas } from './schemas.ts';
 const FOLDER = join(import.meta.dirname, 'recordings');
 
 export const RECORDINGS = recordingsIn(FOLDER).map((path) => basename(path));
-/** The released levels 0, 5, 11, 15 and 20, and the newest. The others are opened by a long test. */
+/** The released levels 0, 5, 11, 15, 20 and 22, and the newest. The others are opened by a long test. */
 export const MAIN_RECORDINGS = [
   ...new Set([
     'level-00-ba7d2a1.json.gz',
@@ -35,6 +36,7 @@ export const MAIN_RECORDINGS = [
     'level-11-63c91b85.json.gz',
     'level-15-d91ef662.json.gz',
     'level-20-525a5c3f2.json.gz',
+    'level-22-eb8711770.json.gz',
     ...RECORDINGS.slice(-1),
   ]),
 ];
@@ -86,6 +88,7 @@ export async function openRecording(name: string): Promise<void> {
     const delivery = earlier.hasDelivery === true ? [...DELIVERY_TOPICS] : [];
     if (earlier.hasLastingJobs === true) delivery.push(LASTING_TOPIC);
     if (earlier.hasJobNames === true) delivery.push(NAMED_TOPIC);
+    if (earlier.hasKeptWork === true) delivery.push(KEPT_TOPIC);
     const mqtt = earlier.hasMqtt === true ? ['mqtt'] : [];
     const ticks = earlier.hasSchedules === true ? ['ticks'] : [];
     const withRecords = [...new Set(earlier.records.map(({ topic }) => topic))];
@@ -108,6 +111,7 @@ export async function openRecording(name: string): Promise<void> {
     if (earlier.hasLastingJobs === true)
       expect(await readLastingJobs(relevo)).toEqual(LASTING_JOBS);
     if (earlier.hasJobNames === true) await checkJobNames(relevo);
+    if (earlier.hasKeptWork === true) await checkKeptWork(relevo);
     if (earlier.hasSecurity === true)
       expect(await readSecurity(relevo, cluster.bootstrap)).toEqual(SECURITY);
     if (earlier.hasMqtt === true)

@@ -47,6 +47,8 @@ export interface RecordedCluster {
   readonly hasLastingJobs?: boolean;
   /** Whether it has what `recordJobNames` writes. */
   readonly hasJobNames?: boolean;
+  /** Whether it has what `recordKeptWork` writes. */
+  readonly hasKeptWork?: boolean;
   /** Whether it has what `recordMqtt` writes. Missing in versions without MQTT. */
   readonly hasMqtt?: boolean;
   /** See `rate-limit.ts`. */
