@@ -1,5 +1,5 @@
 /** The dates of records that arrive with old timestamps. */
-import { Arrivals } from '#compiled/partition/arrivals';
+import { Arrivals } from '#compiled/segment/arrivals';
 import { expect, test } from 'vitest';
 import { DIRECTORY, NOW_MS, batch, epoch, newDisk, openLog, settle } from './support.ts';
 

@@ -8,7 +8,7 @@ import type { CompactionGaps } from '../files/gaps.ts';
 import { LogFsyncTracker } from '../segment/durability.ts';
 import type { LogFsyncTrackerDeps } from '../segment/durability.ts';
 import { LeaderEpochCheckpointFile } from './leader-epoch-checkpoint-file.ts';
-import type { Arrivals } from './arrivals.ts';
+import type { Arrivals } from '../segment/arrivals.ts';
 import { LogBounds } from './log-bounds.ts';
 import { CompactionGapsFile } from '../compaction/gaps-file.ts';
 import { FsyncGroupCommit } from '../files/group-commit.ts';

@@ -1,7 +1,7 @@
 import type { Offset } from '@relevo/base/ids';
 import { NO_TIMESTAMP } from '@relevo/record/batch-header';
 import { scanBatches } from '../segment/batch-scan.ts';
-import type { Arrivals } from './arrivals.ts';
+import type { Arrivals } from '../segment/arrivals.ts';
 import type { LogConfig } from '../files/log-config.ts';
 import type { Segment } from '../segment/segment.ts';
 

@@ -51,7 +51,7 @@ import { OpenSegmentFileCache } from '../segment/open-segment-file-cache.ts';
 import { CrashRecoveryStartFiles } from '../files/recovery-start.ts';
 import { readTruncationCheckpoint } from './recovery-point.ts';
 import type { UncheckpointedTruncation } from './recovery-point.ts';
-import { Arrivals } from '../partition/arrivals.ts';
+import { Arrivals } from '../segment/arrivals.ts';
 import { Segment } from '../segment/segment.ts';
 import type { ScannedBatchCallback } from '../segment/segment.ts';
 import { corruptionError, walkBatchHeaders } from '../segment/segment-walk.ts';

@@ -6,7 +6,7 @@
 import { isFutureDate } from '@relevo/base/future-dates';
 import type { Offset } from '@relevo/base/ids';
 import type { Clock } from '@relevo/base/ports';
-import { ARRIVAL_TOLERANCE_MAX_MS } from '@relevo/log/partition/arrivals';
+import { ARRIVAL_TOLERANCE_MAX_MS } from '@relevo/log/segment/arrivals';
 import { readBatchHeader, batchSizeAt } from '@relevo/record/batch-header';
 import type { BatchHeader } from '@relevo/record/batch-header';
 import type { BrokerTieredStorageManager } from '../archive/broker-tiered-storage-manager.ts';

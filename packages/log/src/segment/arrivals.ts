@@ -19,7 +19,7 @@ import {
   replaceFileDurably,
 } from '../files/checkpoint-file.ts';
 import { ARRIVALS_FILE } from '../files/file-names.ts';
-import type { LogOnlineStateTracker } from '../segment/log-online-state-tracker.ts';
+import type { LogOnlineStateTracker } from './log-online-state-tracker.ts';
 
 /** The most by which an entry is dated ahead, and by which a timestamp that is on time lies behind. */
 export const ARRIVAL_TOLERANCE_MAX_MS = 60_000;
