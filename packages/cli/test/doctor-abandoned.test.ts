@@ -1,7 +1,6 @@
 /** The doctor examines a real broker, with its own clock ten days ahead. */
 import { Relevo } from '@relevo/client';
 import { afterAll, beforeAll, expect, onTestFinished, test, vi } from 'vitest';
-import { until } from '../../../test/lib/wait.ts';
 import { relevo as run } from './host.ts';
 import { StartedCluster } from './started-cluster.ts';
 
@@ -30,10 +29,8 @@ test('the doctor names what looks abandoned, and its commands delete that', asyn
   await relevo('queue', 'create', 'mailer', '--topic', 'orders');
   const moved = client.consumer({ group: 'moved', topics: ['other'], from: 'earliest' });
   await moved.start();
-  await until('the lag of the queue is known', async () => {
-    const { partitions } = await client.admin.queues.describe('mailer');
-    return partitions[0]?.lag === 3;
-  });
+  const lag = async () => (await client.admin.queues.describe('mailer')).partitions[0]?.lag;
+  await vi.waitFor(async () => expect(await lag()).toBe(3), { timeout: 30_000 });
 
   expect(await abandonedAfter(6)).toEqual([]);
   const findings = await abandonedAfter(10);

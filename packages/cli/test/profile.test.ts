@@ -109,15 +109,13 @@ async function optionsOf(line: string, settings: CliProfile): Promise<object> {
   return command.opts();
 }
 
-const FROM = { from: 'earliest' };
-
 test.each([
-  ['consume t --json', { 'consume.format': '%k' }, { ...FROM, json: true }],
-  ['consume t --until 1', { 'consume.follow': 'true' }, { ...FROM, until: '1' }],
-  ['consume t --follow', { 'consume.until': '1' }, { ...FROM, follow: true }],
-  ['consume t --last 2', { 'consume.from': '5' }, { ...FROM, last: 2 }],
+  ['consume t --json', { 'consume.format': '%k' }, { json: true }],
+  ['consume t --until 1', { 'consume.follow': 'true' }, { until: '1' }],
+  ['consume t --follow', { 'consume.until': '1' }, { follow: true }],
+  ['consume t --last 2', { 'consume.from': '5' }, { last: 2 }],
   ['consume t --from 5', { 'consume.last': '2' }, { from: '5' }],
-  ['consume t', { json: 'true', 'consume.format': '%k' }, { ...FROM, json: true, format: '%k' }],
+  ['consume t', { json: 'true', 'consume.format': '%k' }, { json: true, format: '%k' }],
   ['cluster --check', { 'cluster.watch': 'true' }, { every: 500, check: true }],
 ])('relevo %s wins over the profile %j', async (line, settings, expected) => {
   expect(await optionsOf(line, settings)).toEqual(expected);

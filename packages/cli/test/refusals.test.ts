@@ -62,7 +62,8 @@ async function whileReading(
   use: () => Promise<void>,
 ): Promise<void> {
   const stop = new AbortController();
-  const reading = relevo(`consume ${topic} --${kind} ${name}`, { signal: stop.signal });
+  const from = kind === 'group' ? ' --from earliest' : '';
+  const reading = relevo(`consume ${topic} --${kind} ${name}${from}`, { signal: stop.signal });
   try {
     await vi.waitFor(async () => {
       const { partitions } = await (kind === 'group'

@@ -22,13 +22,15 @@ export class GroupWorld {
   constructor() {
     const { coordinator } = this;
     coordinator.topics.set('orders', 6);
+    const call = async (kind: ClientGroupCall, request: never) => {
+      const { outcome } = coordinator.ask(kind, request);
+      if (outcome === undefined) throw new Error(`${kind} got no answer`);
+      if ('response' in outcome) return outcome.response;
+      throw new ApiError(outcome.refusal.code, outcome.refusal.message);
+    };
     const groups = {
-      callHere: async (kind: ClientGroupCall, request: never) => {
-        const { outcome } = coordinator.ask(kind, request);
-        if (outcome === undefined) throw new Error(`${kind} got no answer`);
-        if ('response' in outcome) return outcome.response;
-        throw new ApiError(outcome.refusal.code, outcome.refusal.message);
-      },
+      call,
+      callHere: call,
       listHere: async () => coordinator.call('listGroups', undefined),
     };
     const access = new AccessControl({
@@ -36,13 +38,14 @@ export class GroupWorld {
     });
     coordinator.mayDescribe = (_, topic) => !this.denied.includes(`describe topic ${topic}`);
     const deps = { access, groups, catalog: coordinator.topics } as never;
+    const groupService = new GroupService(deps);
     this.deps = {
       logger: SILENT_LOGGER,
       topics: access,
       workarounds: withoutSecurity().workarounds,
       newMemberId: () => `new-${++this.#members}`,
-      groupService: new GroupService(deps),
-      groupAdmin: new GroupAdmin(deps),
+      groupService,
+      groupAdmin: new GroupAdmin({ ...(deps as object), groupService } as never),
     };
   }
 

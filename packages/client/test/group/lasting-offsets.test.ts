@@ -108,8 +108,14 @@ test(
     for (const temporary of [undefined, true]) {
       const suffix = temporary ? '-temporary' : '';
       const { taken } = await stateless.groupTakes.take(CALLER, {
-        ...{ group: `http${suffix}`, topic: 'failed', start: 'earliest', temporary },
-        ...{ limit: 100, leaseMs: 3_000, waitMs: 0, signal: new AbortController().signal },
+        group: `http${suffix}`,
+        topic: 'failed',
+        start: 'earliest',
+        temporary,
+        limit: 100,
+        leaseMs: 3_000,
+        waitMs: 0,
+        signal: new AbortController().signal,
         reservation: fetchBudget.responses.reservation(),
       });
       await stateless.groupTakes.commit(CALLER, taken);
