@@ -209,6 +209,8 @@ export class WorkLedger {
     const consumer = client.consumer({
       partitions: [{ topic, partition, until: end }],
       from: from === 'earliest' ? from : { offset: from },
+      // Retention may overtake the read. A record that should have stayed is then missed by the caller.
+      onOutOfRange: 'earliest',
     });
     const records: Stored[] = [];
     const read = async (): Promise<void> => {
