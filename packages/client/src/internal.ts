@@ -65,7 +65,6 @@ export {
   hasAmbiguousKeyEncoding,
   withCanonicalKey,
 } from './schemas/keys.ts';
-export { emitWarning } from './schemas/warnings.ts';
 export { bigintAsJsonNumber, isPlainObject, jsonNumber, readJson, writeJson } from './json.ts';
 export { isSchemaPending } from './schemas/registry.ts';
 export type { SchemaRegistryClient } from './schemas/registry.ts';

@@ -478,7 +478,7 @@ describe('bytes after a body', () => {
     const socket = open();
     socket.write(`${post('piped', 'one')}\r\n${post('piped', 'two')}${post('piped', 'three', 2)}`);
     expect(statusesIn(await textOf(socket))).toEqual([200, 200, 400]);
-    expect((await stored('piped')).sort()).toEqual(['one', 'two']);
+    expect((await stored('piped')).map(String).toSorted()).toEqual(['one', 'two']);
   });
 
   test('a request that is being served when they arrive gets its answer', async () => {

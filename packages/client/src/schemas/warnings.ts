@@ -4,7 +4,7 @@ import { schemaFindingText } from '@relevo/schema/schema';
 import type { SchemaFinding } from '@relevo/schema/schema';
 
 // oxlint-disable-next-line no-restricted-globals -- A warning reads nothing from the environment.
-export const emitWarning = (text: string): void => process.emitWarning(text, 'RelevoWarning');
+const emitWarning = (text: string): void => process.emitWarning(text, 'RelevoWarning');
 
 /** Returns a function that emits schema warnings for a topic's key or value, and skips repeated messages. */
 export function schemaWarnerOf(
