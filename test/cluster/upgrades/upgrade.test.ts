@@ -1,10 +1,13 @@
 /** This version opens the data directories of earlier ones, and goes on from there. */
 import { appendFileSync, readFileSync } from 'node:fs';
-import { expect, test } from 'vitest';
+import { expect, test, vi } from 'vitest';
 import { TestCluster } from '../../lib/cluster.ts';
 import { MAIN_RECORDINGS, OPENING_MS_MAX, openRecording } from '../../upgrade/open-recording.ts';
 
-test.each(MAIN_RECORDINGS)('%s', openRecording, OPENING_MS_MAX);
+// A cluster mostly waits for its elections, so two at a time keep the gate within its minutes.
+vi.setConfig({ maxConcurrency: 2 });
+
+test.concurrent.each(MAIN_RECORDINGS)('%s', openRecording, OPENING_MS_MAX);
 
 test('a node that does not support what the cluster uses exits with one line', async () => {
   const cluster = await TestCluster.start();
