@@ -124,8 +124,11 @@ export async function loseCluster(year: Year) {
   await restored;
   expect(refusal, 'the commit of a forgotten producer').toBeInstanceOf(Error);
   if (year.hasProduced) {
-    const sent = stage.producer.send({ topic: point.topics[0].name, key: 'k0', value: 'fenced' });
-    await expect(sent, 'a forgotten producer').rejects.toMatchObject({ code: 'PRODUCER_FENCED' });
+    // All topics of the point may have been erased from the backups.
+    for (const { name } of point.topics.slice(0, 1)) {
+      const sent = stage.producer.send({ topic: name, key: 'k0', value: 'fenced' });
+      await expect(sent, 'a forgotten producer').rejects.toMatchObject({ code: 'PRODUCER_FENCED' });
+    }
     stage.producer = stage.relevo.producer({ compression: 'none' });
     year.hasProduced = false;
   }
