@@ -78,7 +78,7 @@
       wrong: |-
         if (this.#timeouts !== undefined) return 'held';
         if (nowMs >= this.endMs) return 'over';
-  caughtBy: { scenario: groups, seed: 20 }
+  caughtBy: { scenario: groups, seed: 36 }
   says: G1
 
 - name: markers-before-decision
