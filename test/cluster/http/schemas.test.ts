@@ -1,7 +1,9 @@
 /** Records with schemas, as JSON on every route. The stored bytes are spelled out, so that no encoder checks itself. */
-import { Relevo } from '@relevo/client';
+import { Relevo, defineTopic } from '@relevo/client';
+import { protobuf } from '@relevo/client/protobuf';
 import { startCluster } from '@relevo/testing';
 import { afterAll, beforeAll, expect, test } from 'vitest';
+import { z } from 'zod';
 import { LONG_TIMEOUTS } from '../../lib/cluster.ts';
 import { httpClient, readAll, searchAll } from '../../lib/http.ts';
 import { until } from '../../lib/wait.ts';
@@ -96,6 +98,30 @@ test('a key without its schema id is refused', async () => {
   await write('typed', records);
   await expect(write('typed', records, '')).rejects.toThrow(/400.*no schema id.*\?encode=true/);
   expect(await readAll(api, 'typed', 'decode')).toMatchObject([{ key: '7', value: 1 }]);
+});
+
+test('where keys have their ids in headers, an encoded key is that of the SDK, or is refused', async () => {
+  const value = protobuf({ text: 'syntax="proto3"; message M { int32 n = 1; }', references: [] });
+  const topic = defineTopic('headed', { key: z.string(), value, schemaIdIn: 'header' });
+  await relevo.admin.createTopic({ topic, partitions: 3 });
+  const records = Array.from('abcdefgh', (key) => ({ key, value: { n: 1 } }));
+  await relevo.producer().send(records.map((record) => ({ topic, ...record })));
+  const stored = async () =>
+    (await readAll(api, 'headed', 'values=base64'))
+      .map((one) => JSON.stringify([one.partition, one.key, one.value, one.headers]))
+      .sort();
+  const ofSdk = await stored();
+
+  await expect(write('headed', records)).rejects.toThrow(/400.*schemaIdIn=header/);
+  await expect(write('headed', records, 'schemaIdIn=header')).rejects.toThrow('?encode=true');
+  await write('headed', records, 'encode&schemaIdIn=header');
+  expect(await stored()).toEqual([...ofSdk, ...ofSdk].sort());
+
+  await write('headed', [{ value: { n: 2 } }]);
+  await write('headed', [{ key: 'z', value: { n: 3 } }], 'encode&schemaIdIn=payload');
+  expect(await readAll(api, 'headed', 'decode')).toContainEqual(
+    expect.objectContaining({ key: 'z', value: { n: 3 }, headers: [] }),
+  );
 });
 
 test('every leader filters decoded fields, and a record that cannot be decoded has its reason', async () => {

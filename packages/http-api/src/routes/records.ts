@@ -93,6 +93,12 @@ export const RECORD_ROUTES = {
       valueSchemaId: schemaId,
       keyMessage: message,
       valueMessage: message,
+      schemaIdIn: z
+        .enum(['payload', 'header'])
+        .optional()
+        .describe(
+          'Where `encode` puts schema ids. Default: payload, but keys of a topic that sets `schema.id.required=false` need the choice.',
+        ),
     }),
     content: {
       'application/json': z.strictObject({

@@ -8,11 +8,17 @@ import { utf8Decode } from '@relevo/base/bytes';
 import { ApiError } from '@relevo/base/errors';
 import type { InjectableIoPorts } from '@relevo/base/ports';
 import type { EventLoopTimeBudget, InterruptibleWork } from '@relevo/base/event-loop-time-budget';
+import {
+  KEPT_WORK_LEVEL,
+  METADATA_VERSION,
+  finalizedFeatureLevel,
+} from '@relevo/controller/cluster/features';
 import type { ClusterImage } from '@relevo/controller/image';
 import { versionsUsingSchema } from '@relevo/controller/schemas/lookups';
 import type { ConsumedRecord } from '@relevo/node/peers/calls/records';
 import {
   SCHEMA_ID_HEADERS,
+  encodeSchemaIdPrefix,
   withSchemaIdPrefix,
   repairMissingProtobufIndexes,
   stripSchemaIdPrefix,
@@ -28,6 +34,7 @@ import type { FetchMemoryBudget } from '@relevo/services/core/fetch-budget';
 import type { MemoryReservation } from '@relevo/services/core/memory-pool';
 import type { KeyAndValueSchemaIds } from '@relevo/services/relay/idempotent-sends';
 import type { RecordToProduce } from '@relevo/services/relay/records';
+import { allowsPlainKeys } from '@relevo/services/schemas/schema-id-check';
 import type { SchemaService } from '@relevo/services/schemas/schema-service';
 
 const PARTS = ['key', 'value'] as const;
@@ -81,6 +88,8 @@ interface Encoding {
   readonly topic: string;
   readonly ids: KeyAndValueSchemaIds;
   readonly messages: ByPart<string>;
+  /** Undefined means that the client has not chosen. */
+  readonly schemaIdIn: 'payload' | 'header' | undefined;
   readonly reservation: MemoryReservation;
 }
 
@@ -167,6 +176,7 @@ export class SchemaRecordCodec {
     options: Encoding,
   ): Promise<RecordToProduce[]> {
     this.#deps.access.check(caller, 'produce', 'topic', options.topic);
+    if (options.schemaIdIn === undefined) this.#checkKeysTakeIds(records, options);
     options.reservation.release();
     const encoded = [...records];
     for (const part of PARTS) {
@@ -180,6 +190,23 @@ export class SchemaRecordCodec {
       );
     }
     return encoded;
+  }
+
+  /** Throws if the topic's keys may lack an id in front, because the same key with one reaches another partition. */
+  #checkKeysTakeIds(
+    records: readonly RecordBeforeSchemaEncoding[],
+    { topic, ids }: Encoding,
+  ): void {
+    const { features, topicsByName } = this.#deps.image();
+    // Clients can name their choice only once all brokers know the parameter.
+    if (finalizedFeatureLevel(features, METADATA_VERSION) < KEPT_WORK_LEVEL) return;
+    const found = topicsByName.get(topic);
+    if (ids.key === undefined || found === undefined || !allowsPlainKeys(found)) return;
+    if (records.some(({ key, forms }) => key !== undefined && forms?.key !== 'bytes'))
+      throw new ApiError(
+        'INVALID_REQUEST',
+        `nothing was written: "${topic}" sets schema.id.required=false, so it is not known where its keys have their schema id, which decides their partition: add schemaIdIn=header, or schemaIdIn=payload if they begin with it`,
+      );
   }
 
   /**
@@ -233,7 +260,7 @@ export class SchemaRecordCodec {
     records: RecordBeforeSchemaEncoding[],
     part: RecordKeyOrValuePart,
     writer: Writer,
-    { messages, reservation }: Encoding,
+    { messages, schemaIdIn, reservation }: Encoding,
   ): InterruptibleWork<void> {
     const { schema } = writer;
     const isCanonical = part === 'key' && hasCanonicalKeys(writer.metadata);
@@ -259,7 +286,12 @@ export class SchemaRecordCodec {
       this.#reserveMemory(reservation, payload.bytes.length, bytes);
       // Remove any schema id header, which readers would prefer to the id in the encoded data.
       const headers = record.headers?.filter(({ key }) => key !== SCHEMA_ID_HEADERS[part]) ?? [];
-      records[at] = { ...record, headers, [part]: withSchemaIdPrefix(writer.id, payload) };
+      if (schemaIdIn === 'header') {
+        const value = encodeSchemaIdPrefix(writer.guid, payload.message);
+        headers.push({ key: SCHEMA_ID_HEADERS[part], value });
+      }
+      const data = schemaIdIn === 'header' ? payload.bytes : withSchemaIdPrefix(writer.id, payload);
+      records[at] = { ...record, headers, [part]: data };
       yield;
     }
   }

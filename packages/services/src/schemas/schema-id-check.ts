@@ -27,10 +27,15 @@ export interface SchemaIdCheck {
   readonly mismatchOf: (record: RecordCursorView) => SchemaMismatch | undefined;
 }
 
+/** Whether the topic says that its keys need not begin with a schema id: they may be plain, or have it in a header. */
+export const allowsPlainKeys = ({ config }: Pick<LiveTopic, 'config'>): boolean =>
+  config.has('schema.id.required') && !topicSettings(config).schemaIdRequired;
+
 /** Returns the checks that a topic needs. Most topics need none. */
-export function schemaIdChecks(image: ClusterImage, { name, config }: LiveTopic): SchemaIdCheck[] {
+export function schemaIdChecks(image: ClusterImage, topic: LiveTopic): SchemaIdCheck[] {
   if (finalizedFeatureLevel(image.features, METADATA_VERSION) < KEPT_WORK_LEVEL) return [];
-  const hasPlainKeys = config.has('schema.id.required') && !topicSettings(config).schemaIdRequired;
+  const { name } = topic;
+  const hasPlainKeys = allowsPlainKeys(topic);
   return (['key', 'value'] as const).flatMap((part) => {
     const subject = subjectInTopicContext(image, name, `${name}-${part}`);
     const needsId = part === 'key' && !hasPlainKeys && subjectVersionsOf(image, subject).length > 0;

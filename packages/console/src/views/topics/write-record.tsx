@@ -15,6 +15,8 @@ import {
 import { plural } from '../../lib/format.ts';
 import { isJson } from '../../lib/values.ts';
 
+const ID_PLACES = ['payload', 'header'] as const;
+
 export function WriteRecord({ topic }: { topic: string }): VNode {
   // The idempotency key changes only when the form is edited, so resubmitting writes no duplicate.
   const [idempotencyKey, setIdempotencyKey] = useState(randomKey);
@@ -43,6 +45,7 @@ export function WriteRecord({ topic }: { topic: string }): VNode {
         topic,
         encode: encode || undefined,
         valueMessage: (encode && fields('message')) || undefined,
+        schemaIdIn: ID_PLACES.find((place) => encode && place === fields('schemaIdIn')),
       },
       { body, headers: { 'Idempotency-Key': idempotencyKey } },
     );
@@ -68,6 +71,9 @@ export function WriteRecord({ topic }: { topic: string }): VNode {
       )}
       {subjects.length > 0 && (
         <Checkbox label={`Encode with ${subjects.join(' and ')}`} name="encode" defaultChecked />
+      )}
+      {keySubject && (
+        <Select label="Schema id in" name="schemaIdIn" options={[['', 'Default'], ...ID_PLACES]} />
       )}
       {valueSubject?.type === 'PROTOBUF' && (
         <Field label="Message" name="message" placeholder="The first of the schema" />

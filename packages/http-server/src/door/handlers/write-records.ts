@@ -39,6 +39,8 @@ export async function handleWriteRecordsRequest(
   const { topics, relay, keyedSends, recordCodec, schemas, timers, clock } = deps;
   const { topic, jobId, replaceIn = '' } = input;
   const choices = [input.keySchemaId, input.valueSchemaId, input.keyMessage, input.valueMessage];
+  // Only a given choice is added, so that brokers of every release find a repeat's options equal.
+  if (input.schemaIdIn !== undefined) choices.push(input.schemaIdIn);
   if (!input.encode && choices.some((choice) => choice !== undefined))
     throw invalidRequestError('a schema or message is chosen only for encoding: add ?encode=true');
   if (input.encode && topics.metadataVersion < SCHEMA_REGISTRY_FEATURE_LEVEL)
@@ -71,10 +73,10 @@ export async function handleWriteRecordsRequest(
   const encode = async (planned?: KeyAndValueSchemaIds): Promise<SchemaEncodedSend> => {
     const ids = planned ?? (await chooseSchemas(schemas, caller, input));
     const messages = { key: input.keyMessage, value: input.valueMessage };
-    return {
-      schemaIds: ids,
-      records: await recordCodec.encode(caller, records, { topic, ids, messages, reservation }),
-    };
+    // A repeat is encoded as its first attempt was, even if the topic now asks for a choice.
+    const schemaIdIn = input.schemaIdIn ?? (planned && 'payload');
+    const encoding = { topic, ids, messages, schemaIdIn, reservation };
+    return { schemaIds: ids, records: await recordCodec.encode(caller, records, encoding) };
   };
   const options = [format, input.key, input.partition, ...(input.encode ? choices : [])];
   if (input.keepHeaders !== undefined) options.push(input.keepHeaders);
