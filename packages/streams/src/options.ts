@@ -2,6 +2,7 @@ import {
   checkOptionNames,
   invalidArgument,
   checkedArray,
+  checkedBoolean,
   checkedChoice,
   checkedString,
 } from '@relevo/client/internal';
@@ -34,6 +35,11 @@ export interface StreamsOptions {
   readonly onExpired?: 'stop' | 'skip';
   /** To run although a failover or restore left the topics inconsistent, set this to the id in the startup error. */
   readonly acceptFork?: string;
+  /**
+   * Allows a join with a table after more than 256 partitions were repartitioned. An event may then
+   * meet an older or newer row than that of its time. Default: false.
+   */
+  readonly acceptUnorderedJoins?: boolean;
   /** With `memory`, each start reads the whole changelog. Default: disk, or memory where LevelDB cannot be loaded. */
   readonly state?: 'disk' | 'memory';
   /** The folder for local state. Instances can share it. Default: `relevo-state` in the working directory. */
@@ -71,6 +77,7 @@ export interface ResolvedStreamsSettings extends Required<
     | 'onError'
     | 'onExpired'
     | 'acceptFork'
+    | 'acceptUnorderedJoins'
     | 'state'
     | 'stateDir'
     | 'address'
@@ -93,6 +100,7 @@ const NAMES: OptionNames<StreamsOptions> = {
   onError: true,
   onExpired: true,
   acceptFork: true,
+  acceptUnorderedJoins: true,
   deadLetterTopics: true,
   state: true,
   stateDir: true,
@@ -131,6 +139,10 @@ export function resolveStreamsSettings(options: StreamsOptions): ResolvedStreams
       .concat(typeof onError === 'object' ? onError.deadLetterTopic : []),
     address,
     acceptFork: options.acceptFork ?? '',
+    acceptUnorderedJoins: checkedBoolean(
+      'acceptUnorderedJoins',
+      options.acceptUnorderedJoins ?? false,
+    ),
     onExpired: checkedChoice('onExpired', options.onExpired ?? 'stop', ['stop', 'skip']),
     state: checkedChoice('state', options.state ?? 'disk', ['disk', 'memory']),
     needsDisk: options.state === 'disk',

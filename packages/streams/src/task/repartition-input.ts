@@ -9,15 +9,12 @@
 import { NO_EVENT_TIME, createResultEvent } from '../operators/operator.ts';
 import type { StreamEvent } from '../operators/operator.ts';
 import type { RepartitionTopic } from '../topology/graph.ts';
+import { MERGED_UPSTREAM_TASKS_MAX } from '../topology/plan.ts';
 import type { TopologyPlan } from '../topology/plan.ts';
 import { watermarkResendIntervalMs } from './watermark-announcer.ts';
 import type { TaskInput, StreamInputPartitionReader } from './input.ts';
 import { decodeRepartitionValue, foreignRepartitionRecordError } from './repartition-format.ts';
-import {
-  MERGED_UPSTREAM_TASKS_MAX,
-  decodeUpstreamProgress,
-  encodeUpstreamProgress,
-} from './repartition-metadata.ts';
+import { decodeUpstreamProgress, encodeUpstreamProgress } from './repartition-metadata.ts';
 import type { TopologyStepNode } from './step-node.ts';
 import { UpstreamQueues } from './upstream-queues.ts';
 import type { QueuedRepartitionEvent, UpstreamTask } from './upstream-queues.ts';

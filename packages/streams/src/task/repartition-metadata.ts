@@ -22,8 +22,6 @@ interface Stored {
 
 /** Offset metadata longer than this is written without watermarks, to fit in `offset.metadata.max.bytes`. */
 const METADATA_LENGTH_MAX = 3_072;
-/** The most upstream tasks whose events we merge by time. Each needs an entry in the committed offset's metadata. */
-export const MERGED_UPSTREAM_TASKS_MAX = 256;
 
 export function encodeUpstreamProgress(
   time: number,

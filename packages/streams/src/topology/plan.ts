@@ -8,6 +8,9 @@ import type { StoredTopology } from '@relevo/domain/stream-topology';
 import { inputTopicsOf, topologyError, parentStepsOf, upstreamStepsOf } from './graph.ts';
 import type { TopologyGraph, TopologySourceTopic, TopologyStep } from './graph.ts';
 
+/** The most upstream tasks whose events we merge by time. Each needs an entry in the committed offset's metadata. */
+export const MERGED_UPSTREAM_TASKS_MAX = 256;
+
 export interface SubTopology {
   readonly steps: readonly TopologyStep[];
   readonly sources: readonly TopologySourceTopic[];
@@ -34,13 +37,14 @@ export class TopologyPlan {
   /** The partition count of each global table's topic. Topics that the application itself writes are left out. */
   readonly globalPartitions: Map<string, number | undefined> = new Map();
 
-  /** Throws if an input topic is missing, or if joined or merged topics have different partition counts. */
+  /** Throws if an input topic is missing, or if the partition counts do not suit a join or merge. */
   constructor(graph: TopologyGraph, partitionsOf: PartitionsOf) {
     if (graph.steps.length === 0)
       throw topologyError('the application has no steps; begin with app.stream or app.table');
     graph.isFrozen = true;
     this.graph = graph;
     for (const steps of connected(graph.steps)) this.#addSubTopology(steps, partitionsOf);
+    if (!graph.settings.acceptUnorderedJoins) this.#checkJoinsAreOrdered();
     for (const { topic } of graph.globalTables)
       if (!this.topics.has(topic))
         this.globalPartitions.set(topic, commonCount([topic], partitionsOf));
@@ -113,6 +117,20 @@ export class TopologyPlan {
       role === 'output' ? [] : topic,
     );
     return { version: 1, id: graph.settings.id, steps: graph.describe(), stores, internalTopics };
+  }
+
+  /** A table keeps no earlier versions of its rows, so a join with it needs both sides in the order of time. */
+  #checkJoinsAreOrdered(): void {
+    const joins = this.graph.steps.filter(({ table }) => table !== undefined);
+    for (const { reads } of joins.flatMap((join) => upstreamStepsOf(join, parentStepsOf))) {
+      if (reads?.kind !== 'repartition') continue;
+      const { partitions } = this.subTopologyOf(reads.writer);
+      if (partitions > MERGED_UPSTREAM_TASKS_MAX)
+        throw topologyError(
+          `"${reads.topic}" feeds a join with a table from ${partitions} partitions, but only ${MERGED_UPSTREAM_TASKS_MAX} can be merged by time, so an event could meet an older or newer row than that of its time; ` +
+            'use an input with fewer partitions, or one that needs no repartitioning; if any version of a row will do, set acceptUnorderedJoins: true',
+        );
+    }
   }
 
   #addSubTopology(steps: readonly TopologyStep[], partitionsOf: PartitionsOf): void {
