@@ -11,6 +11,8 @@ import {
   ProduceService,
   initProducerIdRequest,
   plainRecord,
+  recordWithId,
+  sendOnceRequest,
   sendRequest,
 } from '@relevo/rpc/gen/client/produce';
 import { simulatedBrokerGrpcAddress } from '@relevo/simulation/simulated-cluster';
@@ -60,6 +62,24 @@ describe.each(['CreateTime', 'LogAppendTime'])('with %s, all replicas have', (ty
       const headers = [{ key: 'relevo-deliver-at', value: Buffer.from('60000') }];
       const request = sendRequest({ topic, records: [plainRecord({ headers })] });
       await expect(channel.call(ProduceService.send, request, CALL)).rejects.toThrow('a delay');
+    }),
+  );
+
+  test(
+    'none for a SendOnce call whose delivery time is a delay, unless it passes a stored record on',
+    scenario(async ({ channel }) => {
+      const headers = [{ key: 'relevo-deliver-at', value: Buffer.from('60000') }];
+      const send = (more: object) => {
+        const one = recordWithId({ id: 'one', partition: 0, headers, ...more });
+        return channel.call(
+          ProduceService.sendOnce,
+          sendOnceRequest({ topic, records: [one] }),
+          CALL,
+        );
+      };
+      await expect(send({})).rejects.toThrow('a delay');
+      const { outcomes } = await send({ timestampMs: 5_000 });
+      expect(outcomes).toMatchObject([{ isRepeat: false, receipt: { offset: 0 } }]);
     }),
   );
 

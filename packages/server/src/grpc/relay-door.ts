@@ -8,7 +8,7 @@ import type { NamedSendOutcome, NamedJobWriter } from '@relevo/queues/names/name
 import { FetchService } from '@relevo/rpc/gen/client/fetch';
 import type { ConsumeRequest, ConsumedRecords } from '@relevo/rpc/gen/client/fetch';
 import { ProduceService, sendOnceOutcome } from '@relevo/rpc/gen/client/produce';
-import type { SendOnceOutcome } from '@relevo/rpc/gen/client/produce';
+import type { PlainRecord, SendOnceOutcome } from '@relevo/rpc/gen/client/produce';
 import type { Caller } from '@relevo/services/core/caller';
 import { PartitionReadError } from '@relevo/services/relay/records';
 import type { ConsumeRequest as Wanted } from '@relevo/services/relay/records';
@@ -31,20 +31,27 @@ export const produceConsumeProxyGrpcRoutes = (
   deps: ProduceConsumeProxyGrpcRoutesDeps,
 ): RpcRoute[] => [
   createRpcRoute(ProduceService.send, async (request, context) => {
-    for (const { headers } of request.records)
-      for (const { key, value } of headers) {
-        const mistake = mistakenHeaderText(key, value);
-        if (mistake !== undefined) throw new ApiError('INVALID_RECORD', mistake);
-      }
+    for (const record of request.records) checkDeliverAt(record);
     return { receipts: await deps.relay.send(grpcCaller(context), request) };
   }),
-  createRpcRoute(ProduceService.sendOnce, async (request, context) => ({
-    outcomes: (await deps.namedSends.send(grpcCaller(context), request)).map(outcomeMessage),
-  })),
+  createRpcRoute(ProduceService.sendOnce, async (request, context) => {
+    // A record with a timestamp may be a stored one, which the SDK must be able to pass on as it is.
+    for (const record of request.records)
+      if (record.timestampMs === undefined) checkDeliverAt(record);
+    const outcomes = await deps.namedSends.send(grpcCaller(context), request);
+    return { outcomes: outcomes.map(outcomeMessage) };
+  }),
   createRpcRoute(FetchService.consume, (request, stream, context) =>
     openConsumeStream(deps.relay, grpcCaller(context), request, stream),
   ),
 ];
+
+function checkDeliverAt({ headers }: Pick<PlainRecord, 'headers'>): void {
+  for (const { key, value } of headers) {
+    const mistake = mistakenHeaderText(key, value);
+    if (mistake !== undefined) throw new ApiError('INVALID_RECORD', mistake);
+  }
+}
 
 function outcomeMessage(one: NamedSendOutcome): SendOnceOutcome {
   if (one instanceof ApiError)
