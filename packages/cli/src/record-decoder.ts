@@ -14,6 +14,7 @@ import {
 import { PayloadError } from '@relevo/schema/schema';
 import type { CommandContext } from './context.ts';
 import { CommandError } from './exit-codes.ts';
+import { recordWith } from './record-json.ts';
 import type { PrintableRecord } from './record-json.ts';
 import { formatCountWithNoun } from './units.ts';
 
@@ -81,25 +82,16 @@ export class RecordDecoder {
     part: RecordKeyOrValuePart,
     unframe: SchemaPayloadSplitter,
   ): Shown {
-    const { topic, partition, offset, timestamp, key, value, headers, schemaIds } = record;
+    const { topic, partition, offset, headers, schemaIds } = record;
     try {
       const found = unframe(record, part);
       const json = found?.schema.toJson(found.payload) ?? plainJson(record[part]);
       if (json === undefined) return record;
-      return {
-        // Also copy the fields by name: on records from a queue they are getters, which a spread
-        // leaves out.
-        ...record,
-        topic,
-        partition,
-        offset,
-        timestamp,
-        key,
-        value,
+      return recordWith(record, {
         [part]: Buffer.from(json.replace(/[\r\n]/g, ' ')),
         headers: withoutSchemaIdHeader(headers, part),
         schemaIds: { ...schemaIds, [part]: found?.id ?? null },
-      };
+      });
     } catch (thrown) {
       if (!(thrown instanceof PayloadError)) throw thrown;
       if (this.#failures++ < NOTES_MAX)

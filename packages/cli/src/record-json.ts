@@ -41,6 +41,15 @@ export interface PrintableRecord {
   readonly schemaGuids?: SchemaGuids;
 }
 
+/** Copies a record, and changes some fields. It names the others, because a job has them as getters, which a spread leaves out. */
+export function recordWith<Shown extends PrintableRecord>(
+  record: Shown,
+  changes: Partial<PrintableRecord>,
+): Shown {
+  const { topic, partition, offset, timestamp, key, value, headers } = record;
+  return { ...record, topic, partition, offset, timestamp, key, value, headers, ...changes };
+}
+
 export const recordJsonLine = (record: PrintableRecord): string =>
   record.schemaIds ? stringifyWithRawJson(recordJson(record)) : JSON.stringify(recordJson(record));
 

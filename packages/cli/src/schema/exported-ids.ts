@@ -9,6 +9,7 @@ import { undefinedIfNotFound } from '@relevo/schema/json-records';
 import type { RawRecord } from '@relevo/schema/json-records';
 import type { CommandContext } from '../context.ts';
 import { CommandError } from '../exit-codes.ts';
+import { recordWith } from '../record-json.ts';
 import type { ParsedLine, PrintableRecord, SchemaGuids } from '../record-json.ts';
 
 const PARTS = ['key', 'value'] as const;
@@ -28,19 +29,8 @@ export function schemaGuidAdder(
   const add = (record: PrintableRecord): PrintableRecord => {
     const [keyId, valueId] = [idOf(record, 'key'), idOf(record, 'value')];
     if (keyId === undefined && valueId === undefined) return record;
-    const { topic, partition, offset, timestamp, key, value, headers, schemaIds } = record;
     const schemaGuids = { key: guids.key.get(keyId ?? 0), value: guids.value.get(valueId ?? 0) };
-    return {
-      topic,
-      partition,
-      offset,
-      timestamp,
-      key,
-      value,
-      headers,
-      ...(schemaIds && { schemaIds }),
-      schemaGuids,
-    };
+    return recordWith(record, { schemaGuids });
   };
   return async (records) => {
     for (const record of records)
