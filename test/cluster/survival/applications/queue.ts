@@ -5,23 +5,19 @@ const HOUR_MS = 3_600_000;
 /** The worker postpones a job, and the producer schedules one. */
 const STATES = { finished: 'accepted', dead: 'failed', postponed: 'delayed', scheduled: 'delayed' };
 const RATE_LIMIT = 'share.rate.limit.max';
+const LIMIT = '1000';
 const kindOf = (id: number) => Object.keys(STATES)[id % 4];
 
 /** A worker with finished, dead and delayed jobs, under a rate limit. */
 export function queue(): Application {
   const worked: number[] = [];
   const receipts = [];
-  let limit = '1000';
   return {
     async setUp(site) {
       await site.create(['jobs', 'dead-jobs']);
-      await site.admin.queues
-        .alter({ group: 'workers', mustExist: false, set: { [RATE_LIMIT]: limit } })
-        .catch((error) => {
-          // The release before an upgrade may have no rate limits.
-          if (!error.message.includes('unknown group setting')) throw error;
-          limit = '0';
-        });
+      // The last release has no such call. There, the change of a setting creates the queue.
+      await site.admin.queues.create?.('workers', { topics: ['jobs'] });
+      await site.admin.queues.alter({ group: 'workers', set: { [RATE_LIMIT]: LIMIT } });
     },
     async write(site, ids) {
       const timeOf = (id) =>
@@ -55,7 +51,7 @@ export function queue(): Application {
       return { limit: stored, worked: sorted(worked), dead: await site.ids('dead-jobs'), jobs };
     },
     expected: ({ delivered, kept }) => ({
-      limit,
+      limit: LIMIT,
       worked: delivered.filter((id) => kindOf(id) !== 'scheduled'),
       dead: kept.filter((id) => kindOf(id) === 'dead'),
       jobs: kept.map(
