@@ -119,7 +119,7 @@ test('the command line: every line once, in the order of the file, despite three
       await relevo.admin.createTopic({ topic, partitions: PARTITIONS, replicationFactor: 3 });
       const child = spawn(
         process.execPath,
-        [CLI, 'produce', topic, '--bootstrap', cluster.bootstrap.join(',')],
+        [CLI, 'produce', topic, '--input', 'binary', '--bootstrap', cluster.bootstrap.join(',')],
         { stdio: ['pipe', 'pipe', 'pipe'] },
       );
       let output = '';
