@@ -116,6 +116,8 @@ export class PartitionReader {
   /** The offset after the last fetched batch, including transaction markers and aborted batches. */
   #fetchedEnd = 0;
   #visibleEnd = 0;
+  /** The offset after the last record that was read, or where reading began. No record lies between it and `position`. */
+  #recordsEnd = 0;
   /** The leader epochs seen in fetched batches, each with its first offset. They are used to detect log truncation. */
   #epochs: EpochStart[] = [];
   /** The fetch offset that was out of range. */
@@ -176,6 +178,14 @@ export class PartitionReader {
     return this.epochBefore(this.position ?? 0);
   }
 
+  /** Returns the position if it lies beyond `offset`, with only markers and other skipped records in between. */
+  pastSkipped(offset: number): number {
+    const { position = offset, divergence } = this;
+    return offset < this.#recordsEnd || divergence !== undefined
+      ? offset
+      : Math.max(offset, position);
+  }
+
   /** Returns the leader epoch at `offset - 1`, or undefined if it is unknown. */
   epochBefore(offset: number): number | undefined {
     // Use a plain loop: this runs for every record, and `findLast` would allocate a closure.
@@ -231,7 +241,10 @@ export class PartitionReader {
   moveTo(offset: number, lastEpoch?: number): void {
     this.abandonFetch();
     if (offset === this.divergence) lastEpoch ??= this.epochBefore(offset);
-    if (offset !== this.position) this.divergence = undefined;
+    if (offset !== this.position) {
+      this.divergence = undefined;
+      this.#recordsEnd = offset;
+    }
     const known = this.#epochs.filter((start) => start.offset < offset);
     // Keep the leader epoch history below the new offset only if it ends with `lastEpoch`.
     if (lastEpoch === undefined || lastEpoch < 0) this.#epochs = [];
@@ -380,6 +393,7 @@ export class PartitionReader {
     if (batch?.isOnRecord !== true) return;
     batch.isOnRecord = false;
     const next = batch.cursor.offset + 1;
+    this.#recordsEnd = next;
     // If only markers and aborted batches follow, move past them now, so that the lag reaches 0.
     this.position = next === this.#visibleEnd ? this.#fetchedEnd : next;
   }

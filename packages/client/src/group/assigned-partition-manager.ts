@@ -35,6 +35,7 @@ import { refuseUnsaidStart, untilGroupStartOffsetsCommitted } from './group-star
 import { ConsumerGroupMembership } from './consumer-group-membership.ts';
 import type { GroupMembershipLoss } from './consumer-group-membership.ts';
 import { MemberOffsetsClient, isMemberFencedError, isTopicDeletedError } from './offsets.ts';
+import type { GroupOffset } from './offsets.ts';
 import { SlowRecordMonitor, recordsBeingHandledText } from './slow-records.ts';
 import type { RecordsBeingHandled } from './slow-records.ts';
 
@@ -261,7 +262,7 @@ export class AssignedPartitionManager<Key, Value> {
     const news = ownerships.flatMap((ownership) => {
       const reached = ownership.isLost ? undefined : ownership.reached();
       if (reached === undefined || reached.offset === ownership.committed?.offset) return [];
-      if (reached.offset < ownership.committedByHand) return [];
+      if (reached.offset < (ownership.committedByHand?.offset ?? 0)) return [];
       return [{ ownership, reached }];
     });
     if (news.length === 0) return;
@@ -277,6 +278,39 @@ export class AssignedPartitionManager<Key, Value> {
       ownership.committed = reached;
       if (reached.offset === ownership.reader.position) ownership.hasNewRecords = false;
     }
+  }
+
+  /** Commits offsets that the application has chosen. */
+  async commitByHand(
+    commits: readonly {
+      readonly ownership: ConsumerOwnedPartition;
+      readonly chosen: GroupOffset;
+    }[],
+  ): Promise<void> {
+    await this.offsets.commit(
+      commits.map(({ ownership: { topicId }, chosen }) => ({ ...chosen, topicId })),
+    );
+    for (const { ownership, chosen } of commits) {
+      const { offset, leaderEpoch = -1 } = chosen;
+      ownership.committed = { offset, leaderEpoch };
+      ownership.committedByHand = chosen;
+    }
+  }
+
+  /** Moves the last commits by hand past the markers and aborted records that have arrived since. */
+  async #commitSkipped(ownerships: readonly ConsumerOwnedPartition[]): Promise<void> {
+    const commits = ownerships.flatMap((ownership) => {
+      const { committedByHand: last, committed, isIdle, isLost } = ownership;
+      if (last === undefined || last.offset !== committed?.offset || !isIdle || isLost) return [];
+      const chosen = ownership.pastSkipped(last);
+      return chosen === last ? [] : [{ ownership, chosen }];
+    });
+    if (commits.length === 0) return;
+    await this.commitByHand(commits).catch((error: unknown) =>
+      this.#deps.ports.logger.debug('could not commit past markers', {
+        why: errorMessageOf(error),
+      }),
+    );
   }
 
   /** Reads these partitions again from their committed offsets, because a transaction has failed. */
@@ -565,7 +599,8 @@ export class AssignedPartitionManager<Key, Value> {
     }
     // Wait for running commits: a late retry could overwrite the next owner's offsets.
     await this.#waitWithDeadline(this.offsets.settled(), endMs);
-    await isDoneBeforeAbort(this.#deps.deadline?.passed, this.autoCommit(ours));
+    const last = this.#settings.autoCommit ? this.autoCommit(ours) : this.#commitSkipped(ours);
+    await isDoneBeforeAbort(this.#deps.deadline?.passed, last);
   }
 
   /** Lets the partitions drain for a part of `timeoutMs`, and warns of finished records that stay uncommitted. */

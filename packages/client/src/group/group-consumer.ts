@@ -294,16 +294,9 @@ export class GroupConsumer<Key = DefaultData, Value = DefaultData> implements As
     const own = offsets.map((each) => {
       const ownership = this.#assignments.findFor(each);
       if (ownership === undefined) throw notAssigned(each);
-      return { ownership, each };
+      return { ownership, chosen: ownership.pastSkipped({ ...each }) };
     });
-    await this.#assignments.offsets.commit(
-      own.map(({ ownership: { topicId }, each }) => ({ ...each, topicId })),
-    );
-    for (const { ownership, each } of own) {
-      const { offset, leaderEpoch = -1 } = each;
-      ownership.committed = { offset, leaderEpoch };
-      ownership.committedByHand = offset;
-    }
+    await this.#assignments.commitByHand(own);
   }
 
   /** For `producer.transaction`: the offsets that `commit()` would commit now. Throws INVALID_ARGUMENT. */

@@ -12,6 +12,7 @@ import type { Deferred } from '@relevo/client-connection/waiting';
 import type { PartitionReader } from '../consumer/partition-reader.ts';
 import type { OffsetRange } from './former-assignments.ts';
 import type { AssignedTopicPartition } from '@relevo/client-core/group/group-member-state-machine';
+import type { GroupOffset } from './offsets.ts';
 import { PartitionProcessingProgress } from './progress.ts';
 import type { InProgressRecords, ReachedReadPosition } from './progress.ts';
 
@@ -35,8 +36,8 @@ export class ConsumerOwnedPartition implements AssignedPartition {
   committed: ReachedReadPosition | undefined;
   /** The metadata of the committed offset at which reading began. */
   metadata: string | undefined;
-  /** The last offset that the application has passed to `commit`. Automatic commits never go below it. */
-  committedByHand = 0;
+  /** The last commit whose offset the application has chosen. Automatic commits never go below it. */
+  committedByHand: GroupOffset | undefined;
   /** Whether the partition is being revoked, which waits for its records in progress. */
   isClosing = false;
   /** Whether the partition is lost, so that another consumer may already own it. */
@@ -146,7 +147,7 @@ export class ConsumerOwnedPartition implements AssignedPartition {
   /** Stops tracking the unfinished records. Call it before a seek or rewind changes the read position. */
   restart(): void {
     this.#highestPosition = Math.max(this.#highestPosition, this.reader.position ?? 0);
-    this.committedByHand = 0;
+    this.committedByHand = undefined;
     this.progress.drop();
     this.#highestStarted = -1;
     this.#retryAtMs = -Infinity;
@@ -161,6 +162,13 @@ export class ConsumerOwnedPartition implements AssignedPartition {
     if (position === undefined) return undefined;
     const end = { offset: position, leaderEpoch: positionEpoch };
     return this.progress.reached(end);
+  }
+
+  /** Moves an offset past the markers and aborted records that follow it, because their expiry would look like a gap. */
+  pastSkipped(chosen: GroupOffset): GroupOffset {
+    const offset = this.reader.pastSkipped(chosen.offset);
+    if (offset === chosen.offset) return chosen;
+    return { ...chosen, offset, leaderEpoch: this.reader.positionEpoch ?? -1 };
   }
 
   /** Marks the partition as in use by the application. A revocation waits for the matching `leave`. */

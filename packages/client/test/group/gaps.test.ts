@@ -1,4 +1,5 @@
 /** A group stops where records were deleted before it had read them. */
+import { ANONYMOUS_PRINCIPAL } from '@relevo/base/ports';
 import type { InjectableIoPorts } from '@relevo/base/ports';
 import { RelevoError, serializers } from '@relevo/client';
 import {
@@ -163,6 +164,104 @@ test.each(['consumer', 'processor'])(
       await scene.write(1, 2, 1);
       await scene.untilRead(2);
     })(),
+);
+
+/** Writes these values to partition 0, each in its own transaction. */
+async function transact(scene: GroupWorld, values: string[], isAborted = false): Promise<void> {
+  for (const value of values) {
+    const ending = scene.admin.producer().transaction(async (tx) => {
+      await tx.send({ topic: 'orders', partition: 0, value });
+      if (isAborted) throw new Error('abort');
+    });
+    await (isAborted ? expect(ending).rejects.toThrow('abort') : ending);
+  }
+  await scene.world.sleep(1_000);
+}
+
+const committedOf = async ({ admin }: GroupWorld) =>
+  (await admin.admin.describeGroup('billing')).partitions[0]?.offset;
+
+test.each(['loop', 'handler'])(
+  'a commit by hand in a %s passes markers and aborted records, so their expiry is no gap',
+  (kind) =>
+    groupScenario(async (scene) => {
+      const { consumer } = await scene.instance('first', { autoCommit: false });
+      const handler = async (record: Parameters<GroupWorld['note']>[1]): Promise<void> => {
+        const { topic, partition, offset } = record;
+        await consumer.commit([{ topic, partition, offset: offset + 1, metadata: 'mine' }]);
+        scene.note('first', record);
+      };
+      const loop = async (): Promise<void> => {
+        for await (const record of consumer) await handler(record);
+      };
+      void (kind === 'loop' ? loop() : consumer.run({ handler }));
+      await transact(scene, ['0']);
+      await scene.untilRead(1);
+      expect(await committedOf(scene)).toBe(2);
+      await transact(scene, ['aborted'], true);
+      await consumer.close();
+      await deleteBefore(scene, 4);
+      const second = await scene.instance('second', { autoCommit: false });
+      void scene.readAll(second);
+      await scene.write(1, 2, 1);
+      await scene.untilRead(2);
+      const [committed] = (await second.consumer.committed()).filter((at) => at.partition === 0);
+      expect(committed).toMatchObject({ offset: 4, metadata: 'mine' });
+    })(),
+);
+
+test.each(['returned', 'sought past'])('a commit by hand passes no record that was %s', (kind) =>
+  groupScenario(async (scene) => {
+    await transact(scene, ['0', '1']);
+    const { consumer } = await scene.instance('first', { autoCommit: false });
+    const at = { topic: 'orders', partition: 0 };
+    for await (const { offset } of consumer) {
+      if (kind === 'sought past') await consumer.seek({ ...at, offset: 4 });
+      else if (offset === 0) continue;
+      await consumer.commit([{ ...at, offset: 1 }]);
+      break;
+    }
+    await consumer.close();
+    expect(await committedOf(scene)).toBe(1);
+  })(),
+);
+
+test(
+  'a take over HTTP stops at the deleted beginning of an added partition',
+  groupScenario(async (scene) => {
+    const { admin } = scene.admin;
+    const caller = { principal: ANONYMOUS_PRINCIPAL, listener: '', address: '', clientId: '' };
+    const take = (group: string, more: object = {}) => {
+      const { stateless, fetchBudget } = scene.cluster.parts(0);
+      return stateless.groupTakes.take(
+        { ...caller, protocol: 'http' },
+        {
+          group,
+          topic: 'orders',
+          start: 'earliest',
+          ...more,
+          limit: 100,
+          leaseMs: 3_000,
+          waitMs: 0,
+          signal: new AbortController().signal,
+          reservation: fetchBudget.responses.reservation(),
+        },
+      );
+    };
+    await take('billing');
+    await admin.createPartitions('orders', 5);
+    await scene.world.sleep(2_000);
+    const producer = scene.admin.producer();
+    for (const at of upTo(3))
+      await producer.send({ topic: 'orders', partition: 4, value: `${at}` });
+    await admin.deleteRecords({ topic: 'orders', partitions: [4], before: 2 });
+    await expect(take('billing')).rejects.toThrow('offsets 0 to 1 of orders-4');
+    expect(await take('billing', { onOutOfRange: 'earliest' })).toMatchObject({
+      records: [{ offset: 2 }],
+      skipped: [{ partition: 4, from: 0, to: 2 }],
+    });
+    expect(await take('new')).toMatchObject({ records: [{ offset: 2 }], skipped: [] });
+  }),
 );
 
 test(

@@ -256,16 +256,20 @@ export class HttpGroupConsumer {
     { start }: TakeGroupRecordsRequest,
   ): Promise<'again'> {
     const { pages } = this.#deps;
-    // `start` applies only if the group has no committed offsets. Otherwise use the earliest
-    // offset, so that a partition added later is read from its beginning.
+    // `start` applies only if the group has no committed offsets.
     const ranges = await (committed.size === 0
       ? pages.ranges(topic, start ?? 'earliest')
       : pages.ranges(topic, 'earliest', undefined, 'committed'));
     const isUnsaid = start === undefined && committed.size === 0;
     if (isUnsaid && ranges.some(({ from, end }) => from < end)) await this.#refuseIfNew(take);
+    // An added partition starts at 0, so that its deleted beginning is a gap. In a temporary group,
+    // it cannot be told from an idle partition whose offset has expired.
+    const isLasting = committed.size > 0 && take.temporary !== true;
+    const lastKnown = isLasting ? Math.max(...committed.keys()) : Infinity;
     const spans = ranges.flatMap(({ partition, from, end }) => {
+      const to = partition > lastKnown ? 0 : from;
       const at = committed.get(partition) ?? positionWithNoCommittedOffset(partition);
-      return at.from < 0 || at.from > end ? [{ to: from, ...at }] : [];
+      return at.from < 0 || at.from > end ? [{ to, ...at }] : [];
     });
     await this.#commit(caller, { ...take, spans });
     return 'again';
