@@ -911,6 +911,24 @@ tests:
         eval_time: 30m
         exp_samples: [{ labels: '{}', value: 0 }]
 
+  - name: dead letters are deleted
+    interval: 1m
+    input_series:
+      - {
+          series: 'relevo_dead_letter_deletions_total{job="relevo", instance="a"}',
+          values: '0x5 1x40',
+        }
+    promql_expr_test:
+      - expr: count(ALERTS{alertname="RelevoDeadLettersDeleted", alertstate="firing"}) or vector(0)
+        eval_time: 4m
+        exp_samples: [{ labels: '{}', value: 0 }]
+      - expr: count(ALERTS{alertname="RelevoDeadLettersDeleted", alertstate="firing"}) or vector(0)
+        eval_time: 8m
+        exp_samples: [{ labels: '{}', value: 1 }]
+      - expr: count(ALERTS{alertname="RelevoDeadLettersDeleted", alertstate="firing"}) or vector(0)
+        eval_time: 30m
+        exp_samples: [{ labels: '{}', value: 0 }]
+
   - name: a group is behind for an hour, another one for a moment
     interval: 1m
     input_series:

@@ -390,6 +390,15 @@ groups:
             Their records are gone, so they will never run. The log of the brokers names the queue,
             and `relevo queue failed QUEUE` lists the jobs. Send them again, and start or add workers.
 
+      - alert: RelevoDeadLettersDeleted
+        expr: sum by (namespace, job) (increase(relevo_dead_letter_deletions_total[10m])) > 0
+        labels: { severity: warning }
+        annotations:
+          summary: 'Retention has deleted dead letters of {{ $labels.job }}'
+          description: >-
+            Nobody had retried or discarded them, and retention waits only within its limits. The
+            log of the brokers names the partition. Retry or discard those that are left.
+
       - alert: RelevoGroupLagging
         expr: max by (namespace, job, group) (relevo_group_lag_seconds) > 900
         for: 15m

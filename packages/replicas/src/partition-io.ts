@@ -628,10 +628,10 @@ export interface PartitionIo {
   watch(watcher: PartitionWatcher): () => void;
 }
 
-/** The first dead letter that nobody has retried or discarded, or else the end of the log. */
+/** The first dead letter that nobody has retried or discarded, or else the offset at which the search has ended. */
 export interface OpenDeadLetter {
   readonly offset: number;
-  /** The group that stores which of its writer's dead letters are settled; empty at the end of the log. */
+  /** The group that stores which of its writer's dead letters are settled; empty if none was found. */
   readonly group: string;
 }
 

@@ -22,6 +22,7 @@ export class PartitionMetrics {
   readonly scrubDamage: Counter;
   readonly repairedSegments: Counter;
   readonly repairBytes: Counter;
+  readonly deadLetterDeletions: Counter;
   readonly partitions: Gauge;
   readonly awake: Gauge;
   readonly underMinIsr: Gauge;
@@ -84,6 +85,10 @@ export class PartitionMetrics {
     this.repairBytes = counter(
       'relevo_repair_bytes_total',
       'Bytes of damaged batches that were replaced from other replicas.',
+    );
+    this.deadLetterDeletions = counter(
+      'relevo_dead_letter_deletions_total',
+      'Times that retention deleted dead letters that nobody had retried or discarded.',
     );
     this.partitions = gauge('relevo_partitions', 'Replicas on this broker.');
     this.awake = gauge(

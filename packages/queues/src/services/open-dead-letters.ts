@@ -1,5 +1,6 @@
 /** Finds the first dead letter of a partition that nobody has retried or discarded, so that retention can keep it. */
 import { ApiError } from '@relevo/base/errors';
+import { nextTurn } from '@relevo/base/sleep';
 import { isDeadLetter, parseDeadLetterHeaders } from '@relevo/client-core/work/dead-letter';
 import { redriveGroupId } from '@relevo/client-core/work/redrive-id';
 import { RedrivePosition } from '@relevo/client-core/work/redrive-position';
@@ -11,6 +12,7 @@ import type { OpenDeadLetter, PartitionAddress, PartitionIo } from '@relevo/repl
 import { BatchDecoder } from '@relevo/services/relay/decoded-batches';
 import type { BatchDecoderDeps } from '@relevo/services/relay/decoded-batches';
 import { findTopicOfPartition } from '../shares/partition-leaders.ts';
+import { deadLetterTopicOfSettings } from './queue-checks.ts';
 
 const READ = {
   maxBytes: 256 * 1024,
@@ -48,10 +50,19 @@ export async function findOpenDeadLetter(
       if (!position.isSettled(record.offset, letter)) return { offset: record.offset, group };
     }
     if (isLast) return { offset: next, group: '' };
-    if (next <= offset || (records.length > 0 && positions.size === 0)) return undefined;
+    if (next <= offset) return undefined;
+    if (records.length > 0 && positions.size === 0) {
+      if (!isNamedByQueue(deps.image(), topic)) return undefined;
+      // Retention asks again while expired records lie beyond, so a busy topic is read no further.
+      await nextTurn(deps.timers);
+      return { offset: next, group: '' };
+    }
     offset = next;
   }
 }
+
+const isNamedByQueue = ({ groupSettings }: ClusterImage, { name }: LiveTopic): boolean =>
+  groupSettings.values().some((settings) => deadLetterTopicOfSettings(settings) === name);
 
 /** Reads committed records. A damaged batch is passed over, so that it does not stop retention. */
 async function read(

@@ -11,6 +11,7 @@ import { Semaphore } from '@relevo/base/semaphore';
 import type { MinCommittedOffset } from '@relevo/replication/min-committed-offsets';
 import type { LeaderRole } from '../leader-role.ts';
 import type { DeadLetterFinder, OpenDeadLetter } from '../partition-io.ts';
+import type { PartitionMetrics } from '../partition-metrics.ts';
 import type { Partition } from '../partition.ts';
 
 const SEARCHES_AT_ONCE = 4;
@@ -27,6 +28,7 @@ interface Search {
 export interface DeadLetterHoldsDeps {
   readonly clock: Clock;
   readonly logger: Logger;
+  readonly metrics: PartitionMetrics;
 }
 
 export class DeadLetterHolds {
@@ -51,6 +53,21 @@ export class DeadLetterHolds {
 
   isSearching(role: LeaderRole): boolean {
     return this.#searches.get(role)?.isRunning === true;
+  }
+
+  /** Reports it if retention has passed an open dead letter, in moving the log start on from `start`. */
+  noteDeletion({ leader, name, logStartOffset }: Partition, start: number): void {
+    const first = leader && this.#searches.get(leader)?.first;
+    if (first === undefined || first.group === '') return;
+    if (first.offset < start || first.offset >= logStartOffset) return;
+    this.#deps.metrics.deadLetterDeletions.add(1);
+    this.#deps.logger.warn('retention has deleted dead letters', {
+      partition: name,
+      group: first.group,
+      from: first.offset,
+      logStart: logStartOffset,
+      do: 'retry or discard the others, because retention waits for them only within its limits',
+    });
   }
 
   /** Searches on from that offset. Resolves with whether it has changed. */

@@ -96,9 +96,11 @@ export class PerBatchRetentionEnforcer {
     if (why !== undefined) return { why };
     if (retention.holdTest(partition)(end, newestMs)) return { why: 'a group has just gone back' };
     const at = { topicId: partition.topicId, partition: partition.number };
+    const { logStartOffset: before } = partition;
     const outcome = await new Promise<RecordDeletionOutcome>((done) =>
       this.#deps.deletions.delete(at, end, DELETION_TIMEOUT_MS, done, 'expiry'),
     );
+    retention.noteDeletion(partition, before);
     return outcome.kind === 'refused' ? { why: outcome.message } : obstacle;
   }
 

@@ -79,10 +79,7 @@ export class ReaderHolds {
         ageMaxMs: Math.min(limits.ageMaxMs, settings.retentionMs + JOB_DELAY_MAX_MS),
       });
     }
-    if (scope !== false) {
-      const letters = this.#deadLetters.lowest(role);
-      add(letters, { warns: letters.kind === 'known' && letters.group !== '' });
-    }
+    if (scope !== false) add(this.#deadLetters.lowest(role));
     return holds.sort((a, b) => a.from - b.from);
   }
 

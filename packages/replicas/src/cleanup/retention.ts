@@ -202,6 +202,12 @@ export class Retention implements ReplicaBackgroundWork {
     if (hasChanged && !this.#closed && partition.leader === role) this.applyTo(partition);
   }
 
+  /** Call it when retention has moved a leader's log start on from `start`. */
+  noteDeletion(partition: Partition, start: number): void {
+    if (this.#settingsOf(partition)?.groupProtectsRetention !== false)
+      this.deadLetters.noteDeletion(partition, start);
+  }
+
   close(): void {
     this.#closed = true;
   }
@@ -234,6 +240,7 @@ export class Retention implements ReplicaBackgroundWork {
   #apply(partition: Partition): void {
     const { archive } = this.#deps;
     const { log, leader: role, highWatermark, localLogStartOffset: before } = partition;
+    const { logStartOffset: start } = partition;
     let keptBytes = 0;
     const kept = (bytes: number): void => void (keptBytes = Math.max(keptBytes, bytes));
     const isPaused = this.#isPaused(partition);
@@ -244,7 +251,10 @@ export class Retention implements ReplicaBackgroundWork {
     const applied = waits ? [keepFrom(before)] : holds.map((hold) => ({ ...hold, kept }));
     log.applyRetention(this.expiryMs(partition), highWatermark, applied);
     if (role !== undefined) {
-      const deleted = (): void => this.#onRecordsDeleted(partition, role, holds);
+      const deleted = (): void => {
+        this.#onRecordsDeleted(partition, role, holds);
+        this.noteDeletion(partition, start);
+      };
       const holdsNow = (): readonly ReaderHold[] => (holds = this.#holdsOf(partition));
       if (partition.localLogStartOffset > before) deleted();
       if (!isPaused) {
@@ -358,7 +368,7 @@ export class Retention implements ReplicaBackgroundWork {
       unreadFrom: hold.from,
       logStart: partition.logStartOffset,
       do:
-        'start or reset the group, or delete it, or retry or discard its dead letters; group.protects.retention.bytes and ' +
+        'start or reset the group, or delete it; group.protects.retention.bytes and ' +
         'group.protects.retention.ms of the topic limit how long retention waits',
     });
   }

@@ -41,6 +41,12 @@ async function left(stage: Stage) {
   return (await stage.records('dead')).length;
 }
 
+/** How often the brokers have counted that retention deleted dead letters. */
+const losses = ({ cluster }: Stage) =>
+  cluster.ids
+    .map((id) => cluster.process(id).metrics.values.get('relevo_dead_letter_deletions_total') ?? 0)
+    .reduce((sum, count) => sum + count);
+
 /** Stores the position of a redrive that has passed all dead letters of that group. */
 const discard = ({ admin }: Stage, group: string) =>
   admin.resetGroupOffsets({
@@ -63,8 +69,38 @@ test.each([{}, TIERED])('the dead letters of a queue stay until they are retried
     ]);
     expect(await stage.admin.queues.redrive('queue')).toMatchObject({ redriven: 10 });
     expect(await left(stage)).toBe(0);
+    expect(losses(stage)).toBe(0);
   }),
 );
+
+test('the dead letters of a queue stay behind many other records', () =>
+  staged(SETTINGS, async (stage) => {
+    await create(stage, { 'retention.ms': 15_000 });
+    await stage.write('dead', 0, 20, () => ({ value: ' '.repeat(30_000) }));
+    await fail(stage, 'queue');
+    await left(stage);
+    const letters = (await stage.records('dead')).filter(({ headers }) => headers.length > 0);
+    expect(letters).toHaveLength(10);
+  }));
+
+test.each([{}, TIERED])('dead letters that go at a limit are counted (%o)', (config) =>
+  staged({ ...SETTINGS, 'replica.quiet.ms': '300000' }, async (stage) => {
+    await create(stage, { ...config, 'group.protects.retention.ms': 15_000 });
+    await fail(stage, 'group');
+    expect(await left(stage)).toBe(0);
+    expect(losses(stage)).toBeGreaterThan(0);
+  }),
+);
+
+test('dead letters that an operator deletes are not counted', () =>
+  staged(SETTINGS, async (stage) => {
+    await create(stage, {});
+    await fail(stage, 'group');
+    expect(await left(stage)).toBe(10);
+    await stage.admin.deleteRecords({ topic: 'dead', before: 'latest' });
+    expect(await left(stage)).toBe(0);
+    expect(losses(stage)).toBe(0);
+  }));
 
 test('a group and a processor that share a topic each keep their own dead letters', () =>
   // A quiet replica would notice only after ten minutes that a position was reset.
@@ -118,4 +154,5 @@ test('dead letters yield to the deadline for erasure', () =>
     expect(await stage.records('dead')).toHaveLength(10);
     await stage.world.sleep(10_000);
     expect(await stage.records('dead')).toHaveLength(0);
+    expect(losses(stage)).toBeGreaterThan(0);
   }));
