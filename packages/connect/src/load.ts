@@ -1,4 +1,5 @@
 /** Loads pipelines, and makes this package's API available to the user's connectors and transforms. */
+import { resolve } from 'node:path';
 import { checkPipeline } from './check.ts';
 import { FatalError, RefusedError } from './errors.ts';
 import { pipelineTemplate } from './pipeline/kinds.ts';
@@ -16,13 +17,13 @@ export function createPipeline(
   directory: string,
   options: PipelineOptions = {},
 ): Promise<Pipeline> {
-  return buildPipeline(document, directory, options, API);
+  return buildPipeline(document, { directory }, options, API);
 }
 
 /** Loads and validates the pipelines of a YAML file, without connecting. Rejects with a FatalError. */
 export function loadPipelines(path: string, options: PipelineOptions = {}): Promise<Pipeline[]> {
   return readPipelineFile(path, (document, directory) =>
-    createPipeline(document, directory, options),
+    buildPipeline(document, { directory, file: resolve(path) }, options, API),
   );
 }
 

@@ -1,10 +1,11 @@
 /** `relevo connect` on a secure cluster, with the files and the rights of docs/programming/connectors.md. */
-import { spawn } from 'node:child_process';
+import { execFileSync, spawn } from 'node:child_process';
 import { once } from 'node:events';
 import { mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { Relevo } from '@relevo/client';
+import { loadPipelines, runPipeline } from '@relevo/connect';
 import { startCluster } from '@relevo/testing';
 import { afterAll, beforeAll, expect, onTestFinished, test } from 'vitest';
 import { relevo as command } from '../../../packages/cli/test/host.ts';
@@ -136,6 +137,36 @@ test('SIGTERM hands over, a killed worker is lost, and a reset waits for the wor
   expect((await connect('check', OWN, '--sample', '9')).stdout).toContain(
     'would stop the pipeline: a tombstone',
   );
+});
+
+test('the reset that an error names runs as it is printed', async () => {
+  const env = envOf(cluster.credentials.sasl);
+  await relevo.admin.createTopic({ topic: 'hinted', partitions: 1 });
+  await relevo.producer().send({ topic: 'hinted', value: 'a' });
+  const fileOf = (topic) =>
+    write(
+      'two sinks.yaml',
+      ['hinted', 'beside']
+        .map(
+          (name) => `name: ${name}\ntopics: ${topic}\nsink: { kind: files, path: out, maxAge: 1 }`,
+        )
+        .join('\n---\n'),
+    );
+  const [pipeline] = await loadPipelines(fileOf('hinted'));
+  const stopping = new AbortController();
+  await runPipeline(relevo, pipeline, {
+    signal: stopping.signal,
+    onStatus: ({ records }) => records > 0 && stopping.abort(),
+  });
+  const { stderr } = await command(['connect', 'run', fileOf('other'), '--pipeline', 'hinted'], {
+    env,
+  });
+  const [, hint] = /run "relevo (connect reset[^"]*)"/.exec(stderr);
+  const words = execFileSync('sh', ['-c', `printf '%s\\n' ${hint}`], { encoding: 'utf8' });
+  expect(await command(words.trim().split('\n'), { env })).toMatchObject({
+    exitCode: 0,
+    stdout: expect.stringMatching(/would delete group hinted.connect.*at the earliest records/s),
+  });
 });
 
 test('init writes a file, and never overwrites one', async () => {

@@ -200,7 +200,9 @@ async function reset(
     rethrowAsCommandError(),
   );
   const start =
-    pipeline.direction === 'sink' ? `at the ${pipeline.from} records` : 'like its first';
+    pipeline.direction === 'sink'
+      ? `at the ${pipeline.from ?? 'earliest'} records`
+      : 'like its first';
   out.result({ id: pipeline.id, executed, deletes }, (shown) =>
     [
       ...shown.deletes.map((what) => `${executed ? 'deleted' : 'would delete'} ${what}`),

@@ -46,7 +46,9 @@ export async function readPipelineFile(
     throw new FatalError(`${place}: ${errorMessageOf(error)}`);
   }
   if (pipelines.length > 0) return pipelines;
-  throw new FatalError(`${path} has no pipeline; "relevo connect init" writes one`);
+  throw new FatalError(
+    `${path} has no pipeline; "relevo connect init --help" says how to write one`,
+  );
 }
 
 function contentOf(document: Document): unknown {

@@ -1,6 +1,7 @@
 /** A pipeline whose settings are checked, and whose code is loaded. Nothing is connected yet. */
 import { errorMessageOf } from '@relevo/base/errors';
 import type { LogFields } from '@relevo/base/ports';
+import { quoteForShell, shellOption } from '@relevo/base/shell-words';
 import type { ClientLogger } from '@relevo/client';
 import { loggerWithFields } from '@relevo/client/internal';
 import { z } from 'zod';
@@ -82,6 +83,8 @@ export interface SecretRedactingLogger extends ClientLogger {
   lastProblem?: { readonly message: string; readonly atMs: number } | undefined;
 }
 
+const FILE_IN_COMMAND = /(?<=relevo connect \w+ )FILE\b/g;
+
 const CONNECTOR = z.looseObject({ kind: z.string() });
 const PART = z.enum(['key', 'value']);
 const PARTS = z.union(
@@ -128,7 +131,7 @@ const WITH_SINK = z.strictObject({
 /** Implements `createPipeline`. `api` is what custom connectors and transforms get when they import this package. */
 export async function buildPipeline(
   document: unknown,
-  directory: string,
+  { directory, file }: { readonly directory: string; readonly file?: string },
   { environment = process.env, logger = console }: PipelineOptions,
   api: object,
 ): Promise<Pipeline> {
@@ -148,10 +151,12 @@ export async function buildPipeline(
       throw new FatalError(
         'transformTimeout and transformAttempts need "transform"; name one, or remove them',
       );
+    let id = name;
+    const shown = (text: string): string => withFile(secrets.redact(text), file, id);
     const context = {
       name,
       directory,
-      logger: redacting(loggerWithFields(logger, { pipeline: name }), secrets),
+      logger: redacting(loggerWithFields(logger, { pipeline: name }), shown),
       encodesKeys: 'source' in settings && settings.encode?.key !== undefined,
     };
     const common = {
@@ -177,7 +182,7 @@ export async function buildPipeline(
           'dead letters would mix with its records; choose another deadLetterTopic',
         );
       const connector = await connectorOf(SOURCE_KINDS, source, context, ['read'], api);
-      const id = connector.host === undefined ? name : `${name}.${connector.host}`;
+      if (connector.host !== undefined) id = `${name}.${connector.host}`;
       return {
         ...common,
         direction: 'source',
@@ -198,7 +203,7 @@ export async function buildPipeline(
       ...common,
       direction: 'sink',
       kind: sink.kind,
-      id: name,
+      id,
       connector,
       topics,
       from,
@@ -228,7 +233,13 @@ async function connectorOf<Made extends Source | Sink>(
   throw new FatalError(`${kind} must return an object with ${methods.join(' and ')}`);
 }
 
-function redacting(logger: ClientLogger, { redact }: SecretResolver): SecretRedactingLogger {
+/** Fills in FILE in the commands that a message names, so that they run as printed. Connectors do not know their file. */
+const withFile = (text: string, file: string | undefined, id: string): string =>
+  file === undefined
+    ? text
+    : text.replace(FILE_IN_COMMAND, () => `${quoteForShell(file)} ${shellOption('pipeline', id)}`);
+
+function redacting(logger: ClientLogger, redact: (text: string) => string): SecretRedactingLogger {
   const write =
     (level: 'debug' | 'info' | 'warn' | 'error') =>
     (event: string, fields: LogFields = {}): void => {

@@ -183,7 +183,7 @@ const refusalOf = ({ name }: Pipeline, replaced: readonly string[], token: strin
     `its positions were taken for something else: ${replaced.join('; ')}`,
     `If this file is a copy, give it another "name": "${name}" belongs to the original`,
     `To go on from here, without copying again what it has copied, put this into the file: acceptChange: ${token}`,
-    'To start again instead, run "relevo connect reset"',
+    'To start again instead, run "relevo connect reset FILE"',
   ].join('. ');
 
 /** The digests of what a worker writes to, and of its database's address. Any setting of a custom connector may name a target. */

@@ -35,7 +35,7 @@ export function deadLetterOf(
   }
   if (error instanceof TruncationRefusedError)
     logger.warn(
-      'a truncation is a dead letter, so the target keeps its older rows; to remove them, set "onTruncate: apply" and run "relevo connect reset" for this sink',
+      'a truncation is a dead letter, so the target keeps its older rows; to remove them, set "onTruncate: apply" and run "relevo connect reset FILE"',
       {},
     );
   const { key = null, value, headers = [] } = record;

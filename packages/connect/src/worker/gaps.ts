@@ -16,7 +16,7 @@ export function explainGap(pipeline: Pipeline, gap: Gap): string {
   if (!isFirstCopy) return goneText(pipeline, gapText(gap));
   return (
     `the table would lack rows, because ${gapText(gap)}. For a whole table, first let the source copy its tables again: ` +
-    `stop it, reset it with "relevo connect reset", and start it. Then, or to copy only what is left, run: ${skipGapsCommand(pipeline.id + PIPELINE_GROUP_SUFFIX)}`
+    `stop it, reset it with "relevo connect reset SOURCE_FILE", and start it. Then, or to copy only what is left, run: ${skipGapsCommand(pipeline.id + PIPELINE_GROUP_SUFFIX)}`
   );
 }
 
@@ -27,5 +27,5 @@ export function explained(error: RelevoError, pipeline: Pipeline): Error {
 }
 
 const goneText = ({ id }: Pipeline, what: string): string =>
-  `records that it needs are gone (${what}). "relevo connect reset" makes ${id} begin anew, and copy the records of all partitions again. ` +
-  `If a failover has rewound the topic, set the group ${id + PIPELINE_GROUP_SUFFIX} to the fork with "relevo group reset-offsets" instead`;
+  `records that it needs are gone (${what}). "relevo connect reset FILE" makes ${id} begin anew, and copy the records of all partitions again. ` +
+  `If a failover has rewound the topic, go to the fork instead, with "relevo group reset-offsets ${id + PIPELINE_GROUP_SUFFIX} --topic TOPIC:PARTITION --to OFFSET"`;

@@ -104,7 +104,7 @@ export class SourceRecordSchemaEncoder {
       ).catch(undefinedIfNotFound);
       if (encode === undefined)
         throw new FatalError(
-          `the schema "${choice || `${topic}-${part}`}" for the ${part}s of "${topic}" does not exist; add it with "relevo schema register"`,
+          `the schema "${choice || `${topic}-${part}`}" for the ${part}s of "${topic}" does not exist; add it with "relevo schema register SCHEMA_FILE --subject SUBJECT"`,
         );
       encoders.push([part, encode]);
     }

@@ -17,7 +17,7 @@ export function source({ postgres }: Outside): Application {
     run: (site, stopped) => runWorker(site, document, stopped),
     async followAdvice(site, message) {
       expect(message).toMatch(
-        /slot .* was advanced .* run "relevo connect reset".*--drop-unrecorded/,
+        /slot .* was advanced .* run "relevo connect reset FILE".*--drop-unrecorded/,
       );
       const pipeline = await pipelineAt(site, document);
       await site.libraries.connect.resetPipeline(site.relevo, pipeline, {

@@ -94,7 +94,7 @@ interface Settings {
 }
 
 export const MONGO_RESET_ADVICE =
-  'begin anew with "relevo connect reset", and empty its topics and their targets. Before that, make sure that "url" and "database" are right';
+  'begin anew with "relevo connect reset FILE", and empty its topics and their targets. Before that, make sure that "url" and "database" are right';
 
 export class MongoDebeziumEnvelopeBuilder {
   readonly #read: (bytes: Buffer) => { json: string; id: string };

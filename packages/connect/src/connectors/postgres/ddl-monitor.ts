@@ -185,7 +185,7 @@ export class DdlMonitor {
     else this.handleIncompatibleDdl(table, alteration, lsn);
     if (widened !== undefined)
       logger.warn(
-        'a column was widened, and only a sample of rows was compared. If the statement had a USING clause, run "relevo connect verify" with the file of this pipeline, and "relevo connect reset" if rows differ',
+        'a column was widened, and only a sample of rows was compared. If the statement had a USING clause, run "relevo connect verify FILE", and "relevo connect reset FILE" if rows differ',
         { table: table.sql, column: widened.name },
       );
   }
@@ -213,7 +213,7 @@ export class DdlMonitor {
     else if (onAlter === 'copy') positions.update(sql, { isCopied: false, isStale: true });
     else
       throw new FatalError(
-        `the records of ${sql} no longer give the table: ${cause}. For an equal target, let its sink catch up, give it the table's columns and key, set onTruncate: apply in the sink, and make a new copy: run "relevo connect reset" for this pipeline, or set onAlter: copy in its source. If no target needs that, set onAlter: ignore`,
+        `the records of ${sql} no longer give the table: ${cause}. For an equal target, let its sink catch up, give it the table's columns and key, set onTruncate: apply in the sink, and make a new copy: run "relevo connect reset FILE", or set onAlter: copy in its source. If no target needs that, set onAlter: ignore`,
       );
     logger.warn('a table is copied again', { table: sql, why: cause });
     this.needsRestart = true;

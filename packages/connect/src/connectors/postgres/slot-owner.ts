@@ -35,7 +35,7 @@ export async function requireOwnReplicationSlot(
   const recorded = log?.slot?.name ?? name;
   if (recorded !== name)
     throw new FatalError(
-      `its positions were taken in the slot ${recorded}, not in ${name}. To go on, set "slot: ${recorded}". To drop that slot and start again, run "relevo connect reset"`,
+      `its positions were taken in the slot ${recorded}, not in ${name}. To go on, set "slot: ${recorded}". To drop that slot and start again, run "relevo connect reset FILE"`,
     );
   // An upgrade of PostgreSQL can give the database a new id. The slot then still fits the position.
   const slot = await describeSlot(session, name);
@@ -57,7 +57,7 @@ export const isReadElsewhere = (
 
 export const replicationSlotNotOwnedError = (slot: string): FatalError =>
   new FatalError(
-    `the slot ${slot} exists, but this pipeline has not created it from this cluster, or was not the last to read it. It may belong to a pipeline of another cluster, which would lose changes without it. Check the cluster and "url", or choose another name with "slot". If no pipeline needs the slot, a reset with --drop-unrecorded drops it`,
+    `the slot ${slot} exists, but this pipeline has not created it from this cluster, or was not the last to read it. It may belong to a pipeline of another cluster, which would lose changes without it. Check the cluster and "url", or choose another name with "slot". If no pipeline needs the slot, run "relevo connect reset FILE --drop-unrecorded"`,
   );
 
 /** Warns of idle slots that were made for the same tables, as a renamed pipeline leaves one behind. */
@@ -77,6 +77,6 @@ export async function idleSlotWarnings(
   );
   return slots.map(
     ({ name, retained }) =>
-      `the slot ${name} is for the same tables, is not being read, and keeps ${retained ?? 'none'} of the log, which grows until it is read or dropped. If this pipeline was renamed, run "relevo connect reset" on a copy of the file with the old "name" and "slot". Leave the slot if its pipeline is only stopped`,
+      `the slot ${name} is for the same tables, is not being read, and keeps ${retained ?? 'none'} of the log, which grows until it is read or dropped. If this pipeline was renamed, make a copy of its file with the old "name" and "slot", and run "relevo connect reset COPY". Leave the slot if its pipeline is only stopped`,
   );
 }

@@ -6,7 +6,7 @@ import { quoteIdentifier } from './session.ts';
 import type { PostgresSession } from './session.ts';
 
 export const POSTGRES_RESET_ADVICE =
-  'To begin with a new copy, run "relevo connect reset". Sinks need onTruncate: apply, to remove the rows that went meanwhile';
+  'To begin with a new copy, run "relevo connect reset FILE". Sinks need onTruncate: apply, to remove the rows that went meanwhile';
 
 export interface ReplicationSlot {
   /** The slot's confirmed LSN, or `null` while the slot is being created. */
