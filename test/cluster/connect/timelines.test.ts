@@ -156,6 +156,55 @@ describe.skipIf(postgresPrograms() === undefined)('PostgreSQL', () => {
     );
   });
 
+  describe('at a restored cluster', () => {
+    const settings = { 'archive.store': join(old.directory, 'slots') };
+    const [original, restored] = [connectStage(settings), connectStage(settings)];
+
+    test('a source takes the slot only if it is told that the original is gone', async () => {
+      const [taken, left] = ['taken', 'left_alone'].map((name) => ({
+        ...source(name),
+        topic: name,
+      }));
+      for (const document of [taken, left]) {
+        const { name } = document;
+        await sql(`CREATE TABLE ${name} (id int PRIMARY KEY); INSERT INTO ${name} VALUES (1)`);
+      }
+      for (const document of [taken, left]) {
+        const worker = await original.start(document);
+        await original.read(document.topic, 1);
+        await worker.stop();
+      }
+      const point = await original.relevo.admin.backups.create();
+      await restored.relevo.admin.backups.restoreCluster(point.id);
+      await sql('INSERT INTO taken VALUES (2); INSERT INTO left_alone VALUES (2)');
+      const refusalOf = async (document) => {
+        const { ended } = await restored.start(document);
+        const hasRun = restored.read(document.topic, 2).then(() => 'it has run', String);
+        return Promise.race([ended.catch(String), hasRun]);
+      };
+
+      expect(await refusalOf(left)).toMatch(
+        /slot relevo_left_alone.*another "slot".*connect reset/,
+      );
+      const running = await original.start(left);
+      await original.read('left_alone', 2);
+      const readers = () =>
+        sql(`SELECT active_pid FROM pg_replication_slots WHERE slot_name = 'relevo_left_alone'`);
+      const before = await readers();
+      expect(await refusalOf(left)).toMatch(/another "slot"|another name with "slot"/);
+      expect(await readers()).toEqual(before);
+      await running.stop();
+
+      const acceptFork = JSON.parse((await refusalOf(taken)).split('acceptFork: ')[1]);
+      const worker = await restored.start({ ...taken, acceptFork });
+      await restored.read('taken', 2);
+      await worker.stop();
+      await sql('INSERT INTO taken VALUES (3)');
+      await restored.start(taken);
+      expect(await restored.read('taken', 3)).toHaveLength(3);
+    });
+  });
+
   test('a source keeps the partitions of its keys at the new site', async () => {
     const document = { ...source('grown'), topic: 'grown', partitions: 1 };
     await sql('CREATE TABLE grown (id int PRIMARY KEY); INSERT INTO grown VALUES (0)');
@@ -181,10 +230,8 @@ describe.skipIf(postgresPrograms() === undefined)('PostgreSQL', () => {
     const [{ lsn }] = await sql('SELECT pg_current_wal_lsn() AS lsn');
     const second = await next.start(document);
     expect((await next.read('changes', 2)).map(({ key }) => JSON.parse(key).id)).toEqual([1, 2]);
-    await reaches(
-      () => sql('SELECT FROM pg_replication_slots WHERE confirmed_flush_lsn >= $1', lsn),
-      [{}],
-    );
+    const passed = `SELECT FROM pg_replication_slots WHERE slot_name = 'relevo_changes' AND confirmed_flush_lsn >= $1`;
+    await reaches(() => sql(passed, lsn), [{}]);
     await second.stop();
     await expect((await old.start(document)).ended).rejects.toThrow('before a failover');
     await expect(reset(old, document)).rejects.toThrow('--drop-unrecorded');

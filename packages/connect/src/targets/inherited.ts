@@ -1,6 +1,6 @@
 /** Tells whether a pipeline's state in the other system is this cluster's, or that of the cluster that it was copied from. */
 import { RelevoError } from '@relevo/client';
-import type { Admin } from '@relevo/client';
+import type { Admin, DescribedTopic } from '@relevo/client';
 import { PIPELINE_GROUP_SUFFIX, PIPELINE_POSITIONS_SUFFIX } from '@relevo/domain/pipeline-status';
 import type { Pipeline } from '../pipeline/pipeline.ts';
 import { undefinedIfNotFound } from '../status.ts';
@@ -15,13 +15,9 @@ export async function hasInheritedPositions(admin: Admin, pipeline: Pipeline): P
   const described = await Promise.all(
     topics.map((topic) => admin.describeTopic(topic).catch(undefinedIfNotFound)),
   );
-  const mirrors = await admin.mirrors.list().catch((error: unknown) => {
-    if (error instanceof RelevoError && error.code.endsWith('AUTHORIZATION_FAILED')) return [];
-    throw error;
-  });
-  const mirrored = mirrors
-    .flatMap((mirror) => mirror.topics)
-    .filter(({ state }) => state !== 'promoted' && state !== 'deleted');
+  const mirrored = (await mirroredTopics(admin)).filter(
+    ({ state }) => state !== 'promoted' && state !== 'deleted',
+  );
   if (mirrored.some(({ name }) => topics.includes(name))) return true;
   const copies = described
     .filter((topic) => topic !== undefined)
@@ -34,4 +30,24 @@ export async function hasInheritedPositions(admin: Admin, pipeline: Pipeline): P
       group?.partitions.some(({ metadata }) => metadata.startsWith(timeline.id)),
   );
   return copies.length > 0 && !hasRun;
+}
+
+/**
+ * Whether a topic with a forked history has come here through a mirror's promotion, which ends the
+ * work of the old cluster. A restore does not. Only a cluster's restore keeps the id of the topic,
+ * so a first move shows without the mirror, which may be deleted or hidden from this user.
+ */
+export async function wasMoved(admin: Admin, described: DescribedTopic): Promise<boolean> {
+  const { topic, topicId, timeline } = described;
+  if (timeline.ancestors.length === 1) return timeline.ancestors[0]?.id !== topicId;
+  const mirrored = await mirroredTopics(admin);
+  return mirrored.some(({ name, state }) => name === topic && state === 'promoted');
+}
+
+async function mirroredTopics(admin: Admin): Promise<{ name: string; state: string }[]> {
+  const mirrors = await admin.mirrors.list().catch((error: unknown) => {
+    if (error instanceof RelevoError && error.code.endsWith('AUTHORIZATION_FAILED')) return [];
+    throw error;
+  });
+  return mirrors.flatMap((mirror) => mirror.topics);
 }

@@ -34,6 +34,11 @@ export interface ConnectorWithResources {
     /** Looks at the database without changing it. `topics` are the sink's input. */
     inspect(topics: readonly string[], signal: AbortSignal): Promise<SinkDatabaseIdentity>;
   };
+  /** Only for a source that keeps a replication slot: names the one that `positions` belong to. Throws if it cannot go on there. */
+  slotOf?(
+    positions: ReadonlyMap<string, unknown>,
+    signal: AbortSignal,
+  ): Promise<string | undefined>;
   /** Only for a source that keeps a replication slot. It is called in place of `reset`. */
   planReset?(
     positions: ReadonlyMap<string, unknown>,

@@ -1,10 +1,13 @@
 /** Checks whether a pipeline can safely continue after its topics were failed over or restored. */
-import type { Admin } from '@relevo/client';
+import type { Relevo } from '@relevo/client';
 import type { OwnedPartition } from '@relevo/client/internal';
 import { timelineForksSince } from '@relevo/domain/timeline';
 import type { TopicTimeline } from '@relevo/domain/timeline';
 import { FatalError } from '../errors.ts';
 import type { Pipeline, SourcePipeline } from '../pipeline/pipeline.ts';
+import { readSourceConnectorPositions } from '../read-positions.ts';
+import { wasMoved } from '../targets/inherited.ts';
+import { builtInConnectorWithTargetsOf } from '../targets/pipeline-targets.ts';
 
 /** Stops the pipeline after an unsafe failover or restore, unless the user has accepted it with `acceptFork`. */
 export function requireTimelineForkAccepted(
@@ -21,13 +24,16 @@ export function requireTimelineForkAccepted(
 
 /**
  * After a failover or restore, checks that a source's positions topic and its output topic reflect
- * the same point in time. Returns the positions topic's timeline id, which changes at such events.
+ * the same point in time, and that it takes no replication slot from a cluster that may still need
+ * it. Returns the positions topic's timeline id, which changes at such events.
  */
 export async function checkSourceConnectorTimeline(
   pipeline: SourcePipeline,
   { topic, metadata }: OwnedPartition,
-  admin: Admin,
+  relevo: Relevo,
+  signal: AbortSignal,
 ): Promise<string> {
+  const { admin } = relevo;
   const history = await admin.describeTopic(topic);
   const { timeline } = history;
   const forks = timelineForksSince(history, metadata ?? '') ?? timeline.ancestors;
@@ -44,12 +50,26 @@ export async function checkSourceConnectorTimeline(
         'it begins anew in a topic that was moved or restored; if it ran before, its positions were left behind',
         { topic },
       );
-  } else if (
-    [...forks, ...outputForks.slice(-forks.length)].some(({ isConsistent }) => !isConsistent)
-  )
+    return timeline.id;
+  }
+  const problems: string[] = [];
+  const slot = await builtInConnectorWithTargetsOf(pipeline)?.slotOf?.(
+    await readSourceConnectorPositions(relevo, pipeline.id, signal),
+    signal,
+  );
+  if (slot !== undefined && !(await wasMoved(admin, history)))
+    problems.push(
+      `this cluster may be a restored copy, and the slot ${slot} belongs to the original, which would miss the changes that are read here. If the original will run this pipeline again, choose another "slot" here, and run "relevo connect reset FILE"`,
+    );
+  const outcome = `go on from these positions${problems.length > 0 ? ' and take the slot over, because the original is gone' : ''}`;
+  if ([...forks, ...outputForks.slice(-forks.length)].some(({ isConsistent }) => !isConsistent))
+    problems.push(
+      `"${topic}" and its records were not failed over or restored at one moment, so records may be missing or come twice. "relevo connect reset FILE" copies everything again`,
+    );
+  if (problems.length > 0)
     requireTimelineForkAccepted(pipeline, timeline, {
-      problem: `"${topic}" and its records were not failed over or restored at one moment, so records may be missing or come twice. "relevo connect reset" copies everything again`,
-      outcome: 'go on from these positions',
+      problem: problems.join('. Also, '),
+      outcome,
     });
   else
     pipeline.logger.warn(

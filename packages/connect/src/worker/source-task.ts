@@ -42,7 +42,12 @@ export async function runSource(
   relevo: Relevo,
 ): Promise<void> {
   const { admin } = relevo;
-  const timelineId = await checkSourceConnectorTimeline(pipeline, task.partition, admin);
+  const timelineId = await checkSourceConnectorTimeline(
+    pipeline,
+    task.partition,
+    relevo,
+    task.finishing,
+  );
   const positions = await restore(task, admin);
   const keys = new PinnedKeyPartitionCounts(pipeline, admin, positions.headers);
   const stored = { timelineId, positions, keys };

@@ -28,7 +28,7 @@ import { debeziumRowFormatter, tableTopicName } from './envelope.ts';
 import { keyNormalizersOf, tableNeedsSinglePartition } from './equal-keys.ts';
 import { DdlMonitor } from './ddl-monitor.ts';
 import { outboxRowFormatter, requireOutboxColumns } from './outbox.ts';
-import { WAL_POSITION_KEY, PostgresPositionTracker } from './positions.ts';
+import { NO_LSN, WAL_POSITION_KEY, PostgresPositionTracker } from './positions.ts';
 import type { PostgresPosition } from './positions.ts';
 import {
   dropPublication,
@@ -49,7 +49,12 @@ import {
   requireOwnReplicationSlot,
   replicationSlotNotOwnedError,
 } from './slot-owner.ts';
-import { POSTGRES_RESET_ADVICE, describeSlot, requireLogicalReplication } from './slot.ts';
+import {
+  POSTGRES_RESET_ADVICE,
+  describeSlot,
+  requireLogicalReplication,
+  requireSlotCoversLsn,
+} from './slot.ts';
 
 export const TEMPLATE = `# Copies tables, then follows their changes. PostgreSQL needs wal_level = logical.
 name: shop
@@ -209,6 +214,21 @@ class PostgresSource implements Source<PostgresPosition>, ConnectorWithResources
 
   reset(): Promise<void> {
     return this.#drop(this.#settings.slot);
+  }
+
+  slotOf(
+    positions: ReadonlyMap<string, PostgresPosition>,
+    signal: AbortSignal,
+  ): Promise<string | undefined> {
+    const [{ slot }, log] = [this.#settings, positions.get(WAL_POSITION_KEY)];
+    return this.#session().use(signal, async (session) => {
+      await requireLogicalReplication(session);
+      await requireOwnReplicationSlot(session, slot, log);
+      if (log === undefined) return undefined;
+      if (log.lsn !== NO_LSN)
+        requireSlotCoversLsn(log.lsn, slot, await describeSlot(session, slot));
+      return slot;
+    });
   }
 
   planReset(
