@@ -75,7 +75,7 @@ function availablePartOf(fields: Fields): Pick<SinkRowChange, 'row' | 'isPartial
 export const sinkRowOf = (record: SinkRecord): Fields | null =>
   sinkRowChangeOf(record, 'refuse').row;
 
-function keyNames({ key }: SinkRecord): string[] {
+export function keyNames({ key }: SinkRecord): string[] {
   const fields = decode(key);
   return isObject(fields) ? Object.keys(fields) : [];
 }
@@ -120,10 +120,11 @@ export function mayHaveDebeziumPlaceholderKey(
  * tracks which id wrote each row (`knowsOwners`).
  */
 export class PreviousRowKeyFinder {
-  readonly #logger: ClientLogger;
+  readonly #logger: ClientLogger | undefined;
   #hasSeenStandIn = false;
 
-  constructor(logger: ClientLogger) {
+  /** `logger` is for a sink that cannot look up whether a 0 from Debezium is real, and so only warns. */
+  constructor(logger?: ClientLogger) {
     this.#logger = logger;
   }
 
@@ -139,11 +140,9 @@ export class PreviousRowKeyFinder {
     const fillsColumn = record.key !== null && names.length === 0 && columns.length === 1;
     if (fillsColumn || !exceeds(columns, names)) return undefined;
     const isOther = exceeds(names, columns);
-    // Debezium sends 0 for a key column whose old value PostgreSQL did not log, and we would then
-    // delete by the wrong key. But the key could really be 0, so only warn.
     if (!isOther && !this.#hasSeenStandIn && mayHaveDebeziumPlaceholderKey(change, columns)) {
       this.#hasSeenStandIn = true;
-      this.#logger.warn(`${DEBEZIUM_PLACEHOLDER_KEY_MESSAGE}, or deleted rows stay`, {
+      this.#logger?.warn(`${DEBEZIUM_PLACEHOLDER_KEY_MESSAGE}, or deleted rows stay`, {
         key: columns.join(', '),
       });
     }

@@ -321,7 +321,7 @@ describe.skipIf(postgresPrograms() === undefined)('a PostgreSQL source', () => {
     ['other', 'badge'],
     ['wider', 'id, badge'],
   ])(
-    "Debezium's 0 for a column that was not logged is noticed in the %s key",
+    "Debezium's 0 for a column that was not logged is refused in the %s key, but a real 0 is not",
     async (kind, key) => {
       const name = `${kind}_badges`;
       await sql(`CREATE TABLE ${name} (id int, badge int, PRIMARY KEY (${key}))`);
@@ -344,8 +344,19 @@ describe.skipIf(postgresPrograms() === undefined)('a PostgreSQL source', () => {
       const write = (op, id, badge) => opened.write([changeOf(op, id, badge)], lsn);
       await write('c', 1, 7);
       await write('c', 2, 0);
-      if (kind === 'other') {
-        await expect(write('d', 1, 0)).rejects.toThrow(/Debezium.*FULL/);
+      await expect(write('d', 1, 0)).rejects.toThrow(/Debezium.*FULL/);
+      if (kind === 'wider') {
+        const batchOf = (badge) => [
+          changeOf('c', 3, badge),
+          changeOf('d', 3, 0),
+          changeOf('c', 3, 5),
+        ];
+        await expect(opened.write(batchOf(7), lsn)).rejects.toThrow(/Debezium.*FULL/);
+        await opened.write(batchOf(0), lsn);
+        await write('d', 3, 5);
+        // Debezium repeats changes after a restart.
+        await write('d', 3, 0);
+      } else {
         const id = crypto.randomUUID();
         await opened.deferred.write([], [{ id, bytes: Buffer.of(1) }], ++lsn);
         const groups = [{ ids: [id], rows: [changeOf('d', 1, 0)] }];
@@ -353,7 +364,6 @@ describe.skipIf(postgresPrograms() === undefined)('a PostgreSQL source', () => {
       }
       await write('d', 2, 0);
       expect(await rowsOf(name)).toEqual([{ id: 1, badge: 7 }]);
-      if (kind === 'wider') expect(stage.lines.join()).toMatch(/Debezium.*FULL/);
     },
   );
 

@@ -241,7 +241,7 @@ const ROUNDED_TYPE = /^(numeric|interval|time(stamp)? with(out)? time zone)$/;
 const asStored = (column: PostgresColumn): PostgresColumn =>
   ROUNDED_TYPE.test(column.typeName) ? { ...column, baseType: column.type } : column;
 
-const matchSql = (key: readonly PostgresColumn[]): string =>
+export const matchSql = (key: readonly PostgresColumn[]): string =>
   `(${list(key, (name) => `t.${name}`)}) = (${list(key.map(asStored), (_, given) => given)})`;
 
 const deleteSql = (table: Table): string =>

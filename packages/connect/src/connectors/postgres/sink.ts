@@ -58,6 +58,7 @@ import {
   quoteIdentifier,
   sqlStateOf,
 } from './session.ts';
+import { checkedRuns } from './unlogged-keys.ts';
 
 export const TEMPLATE = `# Writes JSON objects, or changes in Debezium's envelope, to a table. Tombstones delete.
 name: orders-to-postgres
@@ -111,7 +112,7 @@ class PostgresSink implements TableSink, ConnectorWithResources {
   readonly tableOptions: TableSinkOptions;
   readonly #settings: z.infer<typeof SETTINGS>;
   readonly #context: ConnectorContext;
-  readonly #earlierKeys: PreviousRowKeyFinder;
+  readonly #earlierKeys = new PreviousRowKeyFinder();
   readonly #offsets: PostgresSinkOffsetsTable;
   readonly #openers = new PostgresSessionPool(() => this.#session(), 1);
   readonly #pool = new PostgresSessionPool(() => this.#session(), CONNECTIONS_MAX);
@@ -119,7 +120,6 @@ class PostgresSink implements TableSink, ConnectorWithResources {
   constructor(settings: z.infer<typeof SETTINGS>, context: ConnectorContext) {
     this.#settings = settings;
     this.#context = context;
-    this.#earlierKeys = new PreviousRowKeyFinder(context.logger);
     this.tableOptions = {
       onTruncate: settings.onTruncate,
       conflictTimeoutMs: settings.conflictTimeout,
@@ -341,13 +341,17 @@ class PostgresSink implements TableSink, ConnectorWithResources {
   ): Promise<void> {
     if (rows.length === 0) return;
     const table = await this.#describe(session);
-    const edits = this.#checkedEdits(table, rows);
-    if (this.#settings.mode === 'insert') return insertAllRows(session, table, edits);
-    await owners.prepare(session, table, rows);
-    const [admitted = []] = await owners.dropSupersededEdits(session, table, [
-      owners.refuseUntrackedDeletions(edits),
-    ]);
-    await upsert(session, table, admitted);
+    for await (const run of checkedRuns(session, table, rows)) {
+      const edits = this.#checkedEdits(table, run);
+      if (this.#settings.mode === 'insert') await insertAllRows(session, table, edits);
+      else {
+        await owners.prepare(session, table, run);
+        const [admitted = []] = await owners.dropSupersededEdits(session, table, [
+          owners.refuseUntrackedDeletions(edits),
+        ]);
+        await upsert(session, table, admitted);
+      }
+    }
   }
 
   #checkedEdits(table: Table, rows: readonly Row[]): RowEdit[] {
