@@ -112,15 +112,37 @@ test.each([false, true])(
   },
 );
 
-test('an _id that two shards have is named, and the advice gives an equal target', async () => {
-  const { items, start, untilEqual } = await copyOf(sharded, 'twice');
-  await items.insertMany([1, 11].map((zone) => ({ _id: 1, zone })));
-  await start();
-  await logged(/same _id.*"id":"1"/);
-  await items.insertMany([1, 11].map((zone) => ({ _id: 2, zone })));
-  await logged(/same _id.*"id":"2"/);
+test('an _id that two shards have stops the source, and the advice gives an equal target', async () => {
+  const { items, pipelines, start, untilEqual } = await copyOf(sharded, 'twice');
+  const insertTwice = (_id) => items.insertMany([1, 11].map((zone) => ({ _id, zone })));
+  // The first batch of the copy ends between the two documents.
+  await items.insertMany(Array.from({ length: 499 }, (_, n) => ({ _id: -n, zone: 1 })));
+  await insertTwice(1);
+  const { connector } = await stage.pipeline(pipelines[0]);
+  const positions = new Map();
+  await readBatch(connector, positions);
+  await expect(readBatch(connector, positions)).rejects.toThrow(/two shards .* _id 1\b/);
+  const [copying] = await start();
+  await expect(copying.ended).rejects.toThrow(/two shards .* _id 1\b/);
   await items.deleteMany({ zone: 11 });
+  const following = await stage.start(pipelines[0]);
   await untilEqual();
+  await insertTwice(2);
+  await expect(following.ended).rejects.toThrow(/two shards .* _id 2\b/);
+  await items.deleteMany({ zone: 11 });
+  await stage.start(pipelines[0]);
+  await untilEqual();
+});
+
+test('with onDuplicateId: ignore, both documents of an _id are sent', async () => {
+  const { items, pipelines } = await copyOf(sharded, 'both', { onDuplicateId: 'ignore' });
+  await stage.start(pipelines[0]);
+  for (const _id of [1, 2]) {
+    await items.insertMany([1, 11].map((zone) => ({ _id, zone })));
+    await stage.read('both', 2 * _id);
+  }
+  const documents = (await stage.read('both')).map(({ value }) => JSON.parse(String(value)).after);
+  expect(new Set(documents).size).toBe(4);
 });
 
 test.each([

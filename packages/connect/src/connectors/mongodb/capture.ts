@@ -24,10 +24,7 @@ import {
 } from './envelope.ts';
 import type { MongoChangeEvent, ResumeToken } from './envelope.ts';
 import { BsonReader } from './from-bson.ts';
-import {
-  DUPLICATE_ID_ACROSS_SHARDS_MESSAGE,
-  CrossShardDocumentLookup,
-} from './cross-shard-document-lookup.ts';
+import { CrossShardDocumentLookup } from './cross-shard-document-lookup.ts';
 import { parseJsonKeepingOrder, toBson } from './to-bson.ts';
 
 /** The position in the change stream, stored under the name `STREAM`. */
@@ -62,6 +59,7 @@ interface Settings {
   readonly collections: readonly string[];
   readonly copy: boolean;
   readonly images: boolean;
+  readonly onDuplicateId: 'stop' | 'ignore';
   readonly timeout: number;
   readonly logger: ClientLogger;
 }
@@ -166,6 +164,8 @@ export class MongoCapture {
     const session = await this.#connection.startCausalSession();
     const order = { sort: { _id: 1 }, hint: { _id: 1 }, ...this.#lowerBound(from.id) } as const;
     let { id, done = 0 } = from;
+    const shards = await this.#shardLookup();
+    let previousId: string | undefined;
     let bytes = 0;
     const records: SourceRecord[] = [];
     const batch = (isCopied: boolean): SourceBatch<MongoPosition> => {
@@ -178,9 +178,9 @@ export class MongoCapture {
     };
     for await (const document of this.#find(name, { ...order, session, readConcern: 'majority' })) {
       const copied = envelopes.copied(document);
+      if (copied.id === previousId) await shards?.requireUnique(name, [copied]);
+      previousId = copied.id;
       if (copied.id === from.id) continue;
-      if (copied.id === id)
-        this.#settings.logger.warn(DUPLICATE_ID_ACROSS_SHARDS_MESSAGE, { collection: name, id });
       id = copied.id;
       records.push(copied.record);
       bytes += copied.record.value?.length ?? 0;
@@ -209,14 +209,14 @@ export class MongoCapture {
     }
   }
 
+  async #shardLookup(): Promise<CrossShardDocumentLookup | undefined> {
+    if (!this.#connection.isSharded) return undefined;
+    const session = await this.#connection.startCausalSession();
+    return new CrossShardDocumentLookup(this.#connection, session, this.#settings.onDuplicateId);
+  }
+
   async *#follow(start: StreamPosition): Batches {
-    const shards = this.#connection.isSharded
-      ? new CrossShardDocumentLookup(
-          this.#connection,
-          await this.#connection.startCausalSession(),
-          this.#settings.logger,
-        )
-      : undefined;
+    const shards = await this.#shardLookup();
     const records: SourceRecord[] = [];
     let { token, last = [] } = start;
     let [stored, bytes, lagMs] = [token?._data, 0, 0];

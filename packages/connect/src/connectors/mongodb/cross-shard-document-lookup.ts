@@ -7,8 +7,8 @@
  * This file looks such documents up by `_id` alone, to see whether they still exist.
  */
 import type { Buffer } from 'node:buffer';
-import type { ClientLogger } from '@relevo/client';
 import type { ClientSession, Document } from 'mongodb';
+import { FatalError } from '../../errors.ts';
 import type { CanonicalMongoIds } from './canonical-ids.ts';
 import { RAW_BSON_AGGREGATE_OPTIONS } from './connection.ts';
 import type { MongoConnection } from './connection.ts';
@@ -17,21 +17,22 @@ import type { MongoChangeEvent } from './envelope.ts';
 import { BsonReader } from './from-bson.ts';
 import { parseJsonKeepingOrder, toBson } from './to-bson.ts';
 
-export const DUPLICATE_ID_ACROSS_SHARDS_MESSAGE =
-  'two shards have a document with the same _id, and a target keeps only one; delete one, and insert it with another _id';
-
 export class CrossShardDocumentLookup {
   readonly #connection: MongoConnection;
   readonly #options: { session: ClientSession; readConcern: 'majority'; raw: true };
-  readonly #logger: ClientLogger;
+  readonly #onDuplicateId: 'stop' | 'ignore';
 
-  constructor(connection: MongoConnection, session: ClientSession, logger: ClientLogger) {
+  constructor(
+    connection: MongoConnection,
+    session: ClientSession,
+    onDuplicateId: 'stop' | 'ignore',
+  ) {
     this.#connection = connection;
     this.#options = { session, readConcern: 'majority', raw: true };
-    this.#logger = logger;
+    this.#onDuplicateId = onDuplicateId;
   }
 
-  /** Returns the events whose document seems gone, but still exists on some shard. Also warns of duplicate ids. */
+  /** Returns the events whose document seems gone, but still exists on some shard. Also refuses duplicate ids. */
   async findMoved(
     events: readonly MongoChangeEvent[],
     collections: ReadonlyMap<string, { ids: CanonicalMongoIds }>,
@@ -53,13 +54,21 @@ export class CrossShardDocumentLookup {
       const canonical = new Set(existing.map(({ id }) => ids.of(id)));
       for (const { id, event } of missing) if (canonical.has(ids.of(id))) moved.add(event);
       const inserted = own.filter(({ event }) => event.operationType === 'insert');
-      // Look for duplicate ids twice, since one query can see a migrating document on both shards.
-      const suspects = await this.#idsOccurringAtLeast(collection, inserted, 2);
-      const [twice] = await this.#idsOccurringAtLeast(collection, suspects, 2);
-      if (twice !== undefined)
-        this.#logger.warn(DUPLICATE_ID_ACROSS_SHARDS_MESSAGE, { collection, id: twice.id });
+      await this.requireUnique(collection, inserted);
     }
     return moved;
+  }
+
+  /** Throws if two shards have a document with one of these ids, because their records would have one key. */
+  async requireUnique(collection: string, ids: readonly { id: string }[]): Promise<void> {
+    if (this.#onDuplicateId === 'ignore') return;
+    const suspects = await this.#idsOccurringAtLeast(collection, ids, 2);
+    // An ordinary query can see a moving document on both shards, but a snapshot cannot.
+    const [twice] = await this.#idsOccurringAtLeast(collection, suspects, 2, 'snapshot');
+    if (twice !== undefined)
+      throw new FatalError(
+        `two shards have a document with the _id ${twice.id} in "${collection}", and a target would keep only one. Delete one, insert it with another _id, and start the pipeline again. If no reader goes by the key, set onDuplicateId: ignore`,
+      );
   }
 
   /** The document that has the event's `_id` now. */
@@ -74,6 +83,7 @@ export class CrossShardDocumentLookup {
     collection: string,
     ids: readonly { id: string }[],
     times: number,
+    readConcern: 'majority' | 'snapshot' = 'majority',
   ): Promise<{ id: string }[]> {
     if (ids.length === 0) return [];
     const stages = [
@@ -83,7 +93,7 @@ export class CrossShardDocumentLookup {
     ];
     const found = this.#connection.db
       .collection(collection)
-      .aggregate<Buffer>(stages, { ...this.#options, ...RAW_BSON_AGGREGATE_OPTIONS });
+      .aggregate<Buffer>(stages, { ...this.#options, readConcern, ...RAW_BSON_AGGREGATE_OPTIONS });
     return (await found.toArray()).map((document) => ({ id: this.#idOf(document) }));
   }
 

@@ -37,6 +37,7 @@ const SETTINGS = z.strictObject({
   collections: oneOrMoreSetting(mongoCollectionNameSetting),
   copy: booleanSetting.default(true),
   images: booleanSetting.default(false),
+  onDuplicateId: z.enum(['stop', 'ignore']).default('stop'),
 });
 
 export const create: ConnectorFactory<Source<MongoPosition> & ConnectorWithResources> = (
