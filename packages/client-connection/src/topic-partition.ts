@@ -9,6 +9,8 @@ export interface Gap extends TopicPartition {
   readonly from: number;
   /** The offset after the gap, at which reading can continue. */
   readonly to: number;
+  /** Set if only tombstones may be missing, which compaction has removed while the group was away. */
+  readonly isOfDeletions?: boolean;
 }
 
 /** Records that were read but are no longer in the log, because the new leader did not have them. */

@@ -75,6 +75,8 @@ export interface DescribedGroupPartition extends TopicPartition {
   readonly lagMs: number | undefined;
   /** An upper bound for the lag. Set if the exact lag is unknown: nothing is committed, or the offsets have gaps. */
   readonly maxLag?: number | undefined;
+  /** Set if compaction may have removed tombstones from `offset` up to this one, while the group was away. */
+  readonly missedDeletionsBelow?: number | undefined;
   /** The open transaction that members with `read_committed` cannot get past. */
   readonly blockedBy?: BlockingTransaction | undefined;
   /** The member that owns the partition; undefined if there is none. */

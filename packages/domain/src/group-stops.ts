@@ -10,10 +10,16 @@ export interface Gap {
   readonly from: number;
   /** The offset after the gap. */
   readonly to: number;
+  /** Set if only tombstones may be missing, which compaction has removed while the group was away. */
+  readonly isOfDeletions?: boolean;
 }
 
-export const gapText = ({ topic, partition, from, to }: Gap): string =>
-  `offsets ${from} to ${to - 1} of ${partitionName(topic, partition)} were deleted before they were read`;
+export const gapText = ({ topic, partition, from, to, isOfDeletions }: Gap): string => {
+  const offsets = `offsets ${from} to ${to - 1} of ${partitionName(topic, partition)}`;
+  return isOfDeletions === true
+    ? `it was away for longer than delete.retention.ms, and compaction may have removed deletions at ${offsets}, so that deleted keys would stay in what it has built`
+    : `${offsets} were deleted before they were read`;
+};
 
 export const skipGapsCommand = (group: string): string =>
   group.startsWith('-')

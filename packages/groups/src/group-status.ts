@@ -25,6 +25,7 @@ import type {
 import type { BacklogTransaction } from '@relevo/node/peers/backlog-calls';
 import { INTERNAL_CALLER } from '@relevo/services/core/access';
 import type { Caller } from '@relevo/services/core/caller';
+import { isStaleCommit, removedTombstonesEnd } from './missed-deletions.ts';
 import { formatGroupReadPosition } from './partition-backlog-client.ts';
 import type {
   PartitionBacklogClient,
@@ -65,6 +66,8 @@ export interface GroupPartitionStatus extends GroupPartitionDescription {
   readonly maxLag: number | undefined;
   readonly stall: PartitionStall | undefined;
   readonly blockedBy: BlockingTransaction | undefined;
+  /** Set if compaction may have removed tombstones from the committed offset up to this one, while the group was away. */
+  readonly missedDeletionsBelow?: number | undefined;
 }
 
 interface BlockingTransaction extends BacklogTransaction {
@@ -103,6 +106,7 @@ interface Behind extends GroupPartitionStatus {
   stall: PartitionStall | undefined;
   maxLag: number | undefined;
   blockedBy: BlockingTransaction | undefined;
+  missedDeletionsBelow?: number | undefined;
 }
 
 interface Unread extends FirstUnreadRecordInfo {
@@ -178,6 +182,7 @@ export class GroupStatusCalculator {
     for (const status of statuses) {
       const members = new Map(status.members.map((member) => [member.memberId, member]));
       for (const at of status.partitions) {
+        this.#noteMissedDeletions(at, nowMs);
         const next = positions.get(at);
         const first = next && unread.get(formatGroupReadPosition(next));
         if (first !== undefined) refine(at, first, nowMs);
@@ -273,6 +278,14 @@ export class GroupStatusCalculator {
       if ((first.timestampMs ?? -1) > 0 || isEmpty) unread.set(name, { ...first, emptyAtMs });
     }
     return unread;
+  }
+
+  #noteMissedDeletions(at: Behind, nowMs: number): void {
+    const { topic, committed, log } = at;
+    if (committed === undefined || log === undefined) return;
+    const end = removedTombstonesEnd(committed.offset, log);
+    if (end !== undefined && isStaleCommit(this.#deps.image(), topic, committed, nowMs))
+      at.missedDeletionsBelow = end;
   }
 
   #blockerOf(

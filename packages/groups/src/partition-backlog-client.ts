@@ -21,7 +21,7 @@ export interface GroupReadPosition extends PartitionOfTopic {
 
 export type PartitionLogBounds = Pick<
   PartitionBoundsAndFirstUnread,
-  'logStartOffset' | 'highWatermark' | 'contiguousFrom' | 'transaction'
+  'logStartOffset' | 'highWatermark' | 'contiguousFrom' | 'tombstonesRemovedBelow' | 'transaction'
 >;
 export type FirstUnreadRecordInfo = Pick<
   PartitionBoundsAndFirstUnread,

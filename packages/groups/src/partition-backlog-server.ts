@@ -70,12 +70,14 @@ export class PartitionBacklogServer {
           ? (open ??= this.#oldestOpenTransactions()).get(held)
           : undefined;
       const bounds = { ...position, logStartOffset, highWatermark, contiguousFrom, transaction };
+      const { tombstonesRemovedBelow } = led;
+      const compaction = tombstonesRemovedBelow > 0 && { tombstonesRemovedBelow };
       const from = Math.max(position.offset, logStartOffset);
       const isRead = position.offset < 0 || from >= highWatermark;
       const read = (): Promise<Unread> => this.#firstUnread(position, from, room);
       const isLocal = from >= led.localLogStartOffset;
       const unread = isRead ? {} : await (isLocal ? read() : this.#withDeadline(untilMs, read));
-      found.push({ ...bounds, ...unread });
+      found.push({ ...bounds, ...compaction, ...unread });
       if (at % POSITIONS_PER_TURN === POSITIONS_PER_TURN - 1) {
         await nextTurn(this.#deps.timers);
       }

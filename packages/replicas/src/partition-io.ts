@@ -54,6 +54,8 @@ export interface LeaderPartitionState {
    * difference of two offsets is a number of records.
    */
   readonly contiguousFrom: number;
+  /** Compaction may have removed tombstones below this offset. */
+  readonly tombstonesRemovedBelow: Offset;
   readonly isr: readonly BrokerId[];
   /** Whether enough replicas are in sync. If not, appends with acks -1 are refused. */
   readonly hasEnoughInSync: boolean;

@@ -253,10 +253,12 @@ async function skipGaps(
   const { admin } = await connect();
   const described = await admin.describeGroup(group);
   // Sinks and stream applications take an offset without its metadata for a reset, so it is kept.
-  const wanted = described.partitions.flatMap(
-    ({ topic, partition, metadata, offset = Infinity, logStartOffset = 0 }) =>
-      offset < logStartOffset ? { topic, partition, metadata, offset: logStartOffset } : [],
-  );
+  const wanted = described.partitions.flatMap((at) => {
+    const { topic, partition, metadata, offset = Infinity, logStartOffset = 0 } = at;
+    // Where only deletions are missing, the same offset is committed again, and then is not stale.
+    if (offset >= logStartOffset && at.missedDeletionsBelow === undefined) return [];
+    return { topic, partition, metadata, offset: Math.max(offset, logStartOffset) };
+  });
   let exitCode: ExitCode = EXIT_CODES.ok;
   if (wanted.length === 0) out.result([], () => 'found no gap; nothing was changed');
   else {

@@ -183,10 +183,9 @@ export function stalledMemberLines(
 /** Returns a warning with the offset ranges that retention deleted before the group read them, if any. */
 function missedText({ group, partitions }: DescribedGroup, style: TerminalStyle): string {
   const gaps = partitions.flatMap((at) => {
-    const { offset: from, logStartOffset: to } = at;
-    return from === undefined || to === undefined || from >= to
-      ? []
-      : [`${partitionKey(at)} (offsets ${from} to ${to - 1})`];
+    const { offset: from = Infinity, logStartOffset: to = 0, missedDeletionsBelow: end } = at;
+    if (from < to) return `${partitionKey(at)} (offsets ${from} to ${to - 1})`;
+    return end === undefined ? [] : `${partitionKey(at)} (deletions at ${from} to ${end - 1})`;
   });
   if (gaps.length === 0) return '';
   const more = gaps.length > GAPS_SHOWN ? ` and ${gaps.length - GAPS_SHOWN} more` : '';

@@ -12,6 +12,7 @@ import type { RecordView } from '@relevo/record/records';
 import type { EpochEnd } from '@relevo/rpc/gen/client/fetch';
 import type { ClientPorts } from '@relevo/client-connection/client-ports';
 import type { BrokerConnectionPool } from '@relevo/client-connection/broker-connection-pool';
+import { gapText } from '@relevo/domain/group-stops';
 import { RelevoError, toRelevoError, closedError } from '@relevo/client-connection/errors';
 import type { ClientMetadataManager } from '@relevo/client-connection/client-metadata-manager';
 import type { Gap } from '@relevo/client-connection/topic-partition';
@@ -513,6 +514,15 @@ export class ConsumedPartitionSet<Key, Value> {
       if (!reader.hasData) reader.moveTo(offset);
       this.serve();
     }
+  }
+
+  /** Throws at a gap in the deletions of a compacted topic, unless the application skips gaps. */
+  passMissedDeletions(gap: Gap): void {
+    if (this.#settings.onOutOfRange === 'error') {
+      const message = this.#events.explainGap?.(gap) ?? gapText(gap);
+      throw new RelevoError('OFFSET_OUT_OF_RANGE', message, { gap });
+    }
+    this.#deps.ports.logger.warn('skipped deletions that are no longer in the log', { ...gap });
   }
 
   #onOutOfRange(reader: PartitionReader, error: RelevoError): void {

@@ -8,7 +8,7 @@ import type { TimerHandle } from '@relevo/base/ports';
 import type { CommittedOffset } from '@relevo/rpc/gen/client/groups';
 import { toRelevoError } from '@relevo/client-connection/errors';
 import type { RelevoError } from '@relevo/client-connection/errors';
-import type { TopicPartition } from '@relevo/client-connection/topic-partition';
+import type { Gap, TopicPartition } from '@relevo/client-connection/topic-partition';
 import {
   deferred,
   isDoneBeforeAbort,
@@ -34,6 +34,7 @@ import type { AssignedTopicPartition } from '@relevo/client-core/group/group-mem
 import { refuseUnsaidStart, untilGroupStartOffsetsCommitted } from './group-start.ts';
 import { ConsumerGroupMembership } from './consumer-group-membership.ts';
 import type { GroupMembershipLoss } from './consumer-group-membership.ts';
+import { missedDeletions } from './missed-deletions.ts';
 import { MemberOffsetsClient, isMemberFencedError, isTopicDeletedError } from './offsets.ts';
 import type { GroupOffset } from './offsets.ts';
 import { SlowRecordMonitor, recordsBeingHandledText } from './slow-records.ts';
@@ -490,6 +491,16 @@ export class AssignedPartitionManager<Key, Value> {
       await this.#retryUntilAnswered(ownerships, () =>
         refuseUnsaidStart(this.#settings.group, this.#partitionsAtJoin(), deps),
       );
+    }
+    const stale = unstarted().flatMap(({ name }) => {
+      const found = offsets.get(name);
+      return found?.isStale === true ? found : [];
+    });
+    if (stale.length > 0) {
+      const ask = (): Promise<Gap[]> =>
+        missedDeletions(this.membership.link, this.#settings.group, stale);
+      for (const gap of await this.#retryUntilAnswered(ownerships, ask))
+        this.#partitions.passMissedDeletions(gap);
     }
     const open = unstarted();
     for (const ownership of open) {

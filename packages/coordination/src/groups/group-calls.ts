@@ -122,6 +122,8 @@ export interface CopyMirroredOffsetsRequest extends MirrorOffsetSyncRound {
 export interface FetchedOffset extends CommittedOffset {
   /** With `requireStable`: an open transaction may change the offset, so it is reported as -1. */
   readonly isUnstable?: true;
+  /** With `withTimes`: when the offset was committed, in ms since 1970. */
+  readonly committedMs?: number;
 }
 
 export interface FetchOffsets extends ClaimedMembership {
@@ -129,6 +131,8 @@ export interface FetchOffsets extends ClaimedMembership {
   readonly requireStable?: boolean;
   /** If true, offsets that never expire are returned with leader epoch -4, so that a mirror can recognize them. */
   readonly marksPermanent?: boolean;
+  /** Whether to return when each offset was committed. Only for a call to this broker's own coordinator. */
+  readonly withTimes?: boolean;
   /** The partitions whose offsets are fetched, or undefined for all. */
   readonly topics: readonly Pick<TopicPartitions, 'topic' | 'partitions'>[] | undefined;
 }

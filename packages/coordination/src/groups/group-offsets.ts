@@ -260,17 +260,18 @@ export class GroupOffsets {
       [...topics.keys()]
         .flatMap((stored) => clientTopicNameOfOffsetRecord(this.#topics, stored) ?? [])
         .map((topic) => ({ topic, partitions: [] as number[] }));
-    const found: CommittedOffset[] = [];
+    const found: FetchedOffset[] = [];
     for (const { topic, partitions } of wanted) {
       const offsets = topics.get(topicNameInOffsetRecords(this.#topics, topic));
       if (offsets === undefined || this.#isOfOldTopic(topic, offsets)) continue;
       for (const partition of partitions.length === 0 ? offsets.partitions() : partitions) {
         const stored = offsets.get(partition);
         if (stored === undefined) continue;
-        const { offset, metadata, expiresMs } = stored;
+        const { offset, metadata, expiresMs, committedMs } = stored;
         const isMarked = request.marksPermanent === true && expiresMs === OFFSET_NEVER_EXPIRES_MS;
         const leaderEpoch = leaderEpochOrSentinelToStore(stored.leaderEpoch, isMarked, 'client');
-        found.push({ topic, partition, offset, leaderEpoch, metadata });
+        const time = request.withTimes === true && { committedMs };
+        found.push({ topic, partition, offset, leaderEpoch, metadata, ...time });
       }
     }
     return request.requireStable === true ? this.#withUnstable(found, request) : found;

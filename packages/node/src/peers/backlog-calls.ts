@@ -34,6 +34,8 @@ export interface PartitionBoundsAndFirstUnread extends Omit<PartitionBacklogQuer
    * is a number of records. Older brokers do not send it.
    */
   readonly contiguousFrom?: number | undefined;
+  /** Compaction may have removed tombstones below this offset. Undefined if it has removed none. */
+  readonly tombstonesRemovedBelow?: number | undefined;
   /** The oldest open transaction, if it hides records from read_committed consumers. */
   readonly transaction?: BacklogTransaction | undefined;
 }

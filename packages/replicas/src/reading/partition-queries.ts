@@ -78,6 +78,7 @@ export class PartitionQueries {
       lastStableOffset: held.lastStableOffset,
       logEndOffset,
       contiguousFrom: held.log.contiguousFrom,
+      tombstonesRemovedBelow: held.log.compaction.tombstonesRemovedBelow,
       isr: replica.isr,
       hasEnoughInSync: replica.hasEnoughInSync,
       mayLackRecords: replica.mayLackRecords,

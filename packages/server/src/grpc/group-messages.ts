@@ -116,6 +116,7 @@ export const fetchOffsetsFromGrpcRequest = ({
 }: FetchOffsetsRequest): FetchOffsets => ({
   ...claim,
   instanceId: undefined,
+  withTimes: true,
   topics: topics.length === 0 ? undefined : topics,
 });
 
@@ -125,11 +126,16 @@ export const fetchOffsetsFromGrpcRequest = ({
  */
 export function toGrpcFetchOffsetsResponse(
   offsets: readonly FetchedOffset[],
+  isStale: (offset: FetchedOffset) => boolean,
 ): FetchOffsetsResponse {
   const unstable = offsets.find(({ isUnstable }) => isUnstable);
   if (unstable !== undefined) {
     const message = `an open transaction has an offset for ${partitionName(unstable.topic, unstable.partition)}: try again when it has ended`;
     throw new ApiError('UNSTABLE_OFFSET_COMMIT', message);
   }
-  return { offsets: offsets.flatMap((each) => (each.offset < 0 ? [] : committedOffset(each))) };
+  return {
+    offsets: offsets
+      .filter(({ offset }) => offset >= 0)
+      .map((each) => committedOffset({ ...each, isStale: isStale(each) || undefined })),
+  };
 }

@@ -212,9 +212,16 @@ export const FORWARDED_GROUP_CALL: BrokerCallDefinition<
       ...claim,
       requireStable: optional(boolean),
       marksPermanent: optional(boolean),
+      withTimes: optional(boolean),
       topics: optional(topics),
     }),
-    array(object({ ...COMMITTED_OFFSET_SCHEMA, isUnstable: optional(boolean) })),
+    array(
+      object({
+        ...COMMITTED_OFFSET_SCHEMA,
+        isUnstable: optional(boolean),
+        committedMs: optional(number),
+      }),
+    ),
   ],
   removeMember: [
     object({ ...group, memberId: optional(string), instanceId: optional(string) }),

@@ -1391,6 +1391,11 @@ export interface CommittedOffset {
    * In commits: the topic that was read. If another topic has its name by now, the offset is refused. Empty: not checked.
    */
   readonly topicId: string;
+  /**
+   * In answers: the topic is compacted, and the commit is older than delete.retention.ms. Before you read on,
+   * ask DescribeGroup for `missed_deletions_below`.
+   */
+  readonly isStale: boolean | undefined;
 }
 
 /** Creates a CommittedOffset. Missing fields get proto3's default. */
@@ -1401,6 +1406,7 @@ export const committedOffset = (init: Partial<CommittedOffset> = {}): CommittedO
   leaderEpoch: init.leaderEpoch,
   metadata: init.metadata ?? '',
   topicId: init.topicId ?? '',
+  isStale: init.isStale,
 });
 
 export const CommittedOffsetCodec: MessageCodec<CommittedOffset> = messageCodec(
@@ -1417,6 +1423,7 @@ function sizeCommittedOffset(message: CommittedOffset, encoder: Encoder): number
   if (message.leaderEpoch !== undefined) size += 1 + sint32Size(message.leaderEpoch);
   if (message.metadata !== '') size += 1 + encoder.stringSize(message.metadata);
   if (message.topicId !== '') size += 1 + encoder.stringSize(message.topicId);
+  if (message.isStale !== undefined) size += 1 + 1;
   return size;
 }
 
@@ -1445,6 +1452,10 @@ function writeCommittedOffset(message: CommittedOffset, encoder: Encoder): void 
     encoder.byte(50);
     encoder.string(message.topicId);
   }
+  if (message.isStale !== undefined) {
+    encoder.byte(56);
+    encoder.bool(message.isStale);
+  }
 }
 
 function readCommittedOffset(decoder: Decoder, end: number): CommittedOffset {
@@ -1454,6 +1465,7 @@ function readCommittedOffset(decoder: Decoder, end: number): CommittedOffset {
   let leaderEpoch: number | undefined = undefined;
   let metadata: string = '';
   let topicId: string = '';
+  let isStale: boolean | undefined = undefined;
   while (decoder.at < end) {
     const tag = decoder.uint32();
     switch (tag) {
@@ -1475,12 +1487,15 @@ function readCommittedOffset(decoder: Decoder, end: number): CommittedOffset {
       case 50:
         topicId = decoder.string();
         break;
+      case 56:
+        isStale = decoder.bool();
+        break;
       default:
         decoder.skip(tag);
     }
   }
   decoder.close(end);
-  return { topic, partition, offset, leaderEpoch, metadata, topicId };
+  return { topic, partition, offset, leaderEpoch, metadata, topicId, isStale };
 }
 
 export interface CommitOffsetsResponse {
@@ -2348,6 +2363,10 @@ export interface GroupPartition {
   readonly maxLag: number | undefined;
   /** The open transaction that members with read_committed cannot get past. */
   readonly blockedBy: BlockingTransaction | undefined;
+  /**
+   * Set if compaction may have removed tombstones from the committed offset up to this one, while the group was away.
+   */
+  readonly missedDeletionsBelow: number | undefined;
 }
 
 /** Creates a GroupPartition. Missing fields get proto3's default. */
@@ -2367,6 +2386,7 @@ export const groupPartition = (init: Partial<GroupPartition> = {}): GroupPartiti
   metadata: init.metadata ?? '',
   maxLag: init.maxLag,
   blockedBy: init.blockedBy,
+  missedDeletionsBelow: init.missedDeletionsBelow,
 });
 
 export const GroupPartitionCodec: MessageCodec<GroupPartition> = messageCodec(
@@ -2394,6 +2414,8 @@ function sizeGroupPartition(message: GroupPartition, encoder: Encoder): number {
   if (message.maxLag !== undefined) size += 1 + int64Size(message.maxLag);
   if (message.blockedBy !== undefined)
     size += 1 + encoder.close(encoder.open(), sizeBlockingTransaction(message.blockedBy, encoder));
+  if (message.missedDeletionsBelow !== undefined)
+    size += 2 + int64Size(message.missedDeletionsBelow);
   return size;
 }
 
@@ -2460,6 +2482,10 @@ function writeGroupPartition(message: GroupPartition, encoder: Encoder): void {
     encoder.nested();
     writeBlockingTransaction(message.blockedBy, encoder);
   }
+  if (message.missedDeletionsBelow !== undefined) {
+    encoder.varint(128);
+    encoder.int64(message.missedDeletionsBelow);
+  }
 }
 
 function readGroupPartition(decoder: Decoder, end: number): GroupPartition {
@@ -2478,6 +2504,7 @@ function readGroupPartition(decoder: Decoder, end: number): GroupPartition {
   let metadata: string = '';
   let maxLag: number | undefined = undefined;
   let blockedBy: BlockingTransaction | undefined = undefined;
+  let missedDeletionsBelow: number | undefined = undefined;
   while (decoder.at < end) {
     const tag = decoder.uint32();
     switch (tag) {
@@ -2526,6 +2553,9 @@ function readGroupPartition(decoder: Decoder, end: number): GroupPartition {
       case 122:
         blockedBy = readBlockingTransaction(decoder, decoder.end());
         break;
+      case 128:
+        missedDeletionsBelow = decoder.int64();
+        break;
       default:
         decoder.skip(tag);
     }
@@ -2547,6 +2577,7 @@ function readGroupPartition(decoder: Decoder, end: number): GroupPartition {
     metadata,
     maxLag,
     blockedBy,
+    missedDeletionsBelow,
   };
 }
 

@@ -215,6 +215,8 @@ export interface Backlog {
   readonly transaction: BacklogTransaction | undefined;
   /** The offset of the first unread record, if its key was asked for. */
   readonly recordOffset: number | undefined;
+  /** Compaction may have removed tombstones below this offset. */
+  readonly tombstonesRemovedBelow: number | undefined;
 }
 
 /** Creates a Backlog. Missing fields get proto3's default. */
@@ -230,6 +232,7 @@ export const backlog = (init: Partial<Backlog> = {}): Backlog => ({
   contiguousFrom: init.contiguousFrom,
   transaction: init.transaction,
   recordOffset: init.recordOffset,
+  tombstonesRemovedBelow: init.tombstonesRemovedBelow,
 });
 
 export const BacklogCodec: MessageCodec<Backlog> = messageCodec(
@@ -252,6 +255,8 @@ function sizeBacklog(message: Backlog, encoder: Encoder): number {
   if (message.transaction !== undefined)
     size += 1 + encoder.close(encoder.open(), sizeBacklogTransaction(message.transaction, encoder));
   if (message.recordOffset !== undefined) size += 1 + int64Size(message.recordOffset);
+  if (message.tombstonesRemovedBelow !== undefined)
+    size += 1 + int64Size(message.tombstonesRemovedBelow);
   return size;
 }
 
@@ -301,6 +306,10 @@ function writeBacklog(message: Backlog, encoder: Encoder): void {
     encoder.byte(88);
     encoder.int64(message.recordOffset);
   }
+  if (message.tombstonesRemovedBelow !== undefined) {
+    encoder.byte(96);
+    encoder.int64(message.tombstonesRemovedBelow);
+  }
 }
 
 function readBacklog(decoder: Decoder, end: number): Backlog {
@@ -315,6 +324,7 @@ function readBacklog(decoder: Decoder, end: number): Backlog {
   let contiguousFrom: number | undefined = undefined;
   let transaction: BacklogTransaction | undefined = undefined;
   let recordOffset: number | undefined = undefined;
+  let tombstonesRemovedBelow: number | undefined = undefined;
   while (decoder.at < end) {
     const tag = decoder.uint32();
     switch (tag) {
@@ -351,6 +361,9 @@ function readBacklog(decoder: Decoder, end: number): Backlog {
       case 88:
         recordOffset = decoder.int64();
         break;
+      case 96:
+        tombstonesRemovedBelow = decoder.int64();
+        break;
       default:
         decoder.skip(tag);
     }
@@ -368,6 +381,7 @@ function readBacklog(decoder: Decoder, end: number): Backlog {
     contiguousFrom,
     transaction,
     recordOffset,
+    tombstonesRemovedBelow,
   };
 }
 
