@@ -128,7 +128,7 @@
       wrong: |-
         if (state !== undefined) return state;
         if (state !== undefined) checkLeaderEpoch(state, caller.leaderEpoch);
-  caughtBy: { scenario: queues, seed: 4 }
+  caughtBy: { scenario: queues, seed: 6 }
   says: S4 not-stored|S3 start-offset|duplicate-dead-letter
 
 - name: hidden-jobs-forgotten
