@@ -64,18 +64,18 @@ export function tableSinkTests(test, stage, target: Target) {
   });
 
   test('a first copy stops if the start of its log is gone, until it is told to go on', async () => {
-    await target.create('late');
-    const ids = columnOf(target, 'late', 'id');
-    await stage.write('late', rows(0, 1, 2, 3, 4, 5), 3);
-    await stage.relevo.admin.deleteRecords({ topic: 'late', before: 1 });
-    await stage.relevo.admin.deleteRecords({ topic: 'late', partitions: [2], before: 2 });
-    const start = () => stage.start(target.sink('late'));
+    await target.create('headless');
+    const ids = columnOf(target, 'headless', 'id');
+    await stage.write('headless', rows(0, 1, 2, 3, 4, 5), 3);
+    await stage.relevo.admin.deleteRecords({ topic: 'headless', before: 1 });
+    await stage.relevo.admin.deleteRecords({ topic: 'headless', partitions: [2], before: 2 });
+    const start = () => stage.start(target.sink('headless'));
     await expect((await start()).ended).rejects.toThrow('would lack rows');
     await stage.follow(await (await start()).ended.catch((error) => error));
     const worker = await start();
     await reaches(worker, ids, [3, 4]);
     await worker.stop();
-    await stage.write('late', rows(8));
+    await stage.write('headless', rows(8));
     await reaches(await start(), ids, [3, 4, 8]);
   });
 
