@@ -145,7 +145,11 @@ test('the commands of "why" are enough for every kind of client', async () => {
 
   const receipt = await ok('produce invoices --user billing --receipts', { stdin: 'plain\n' });
   await ok('verify receipt', { stdin: receipt });
-  for (const how of ['', ' --group billing.group --max 1', ' --share billing.queue --max 1'])
+  for (const how of [
+    '',
+    ' --group billing.group --from earliest --max 1',
+    ' --share billing.queue --max 1',
+  ])
     expect(await ok(`consume orders --user billing${how}`)).toBe('one\n');
   const client = await clientOf('billing');
   await client
