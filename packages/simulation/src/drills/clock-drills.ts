@@ -40,8 +40,12 @@ function shift({ world }: FailureDrillFixture, ...hosts: (number | 'client')[]):
   }
 }
 
+/** A starting broker waits to hear of queues. That wait ends with retention here, or it would hide a wrong deletion. */
 const createOn = (drill: FailureDrillFixture, id: number): Promise<void> =>
-  drill.createTopic([id], { 'message.timestamp.type': 'LogAppendTime' });
+  drill.createTopic([id], {
+    'message.timestamp.type': 'LogAppendTime',
+    'group.protects.retention.ms': ERROR_MS / 2,
+  });
 
 function checkDate({ world }: FailureDrillFixture, what: string, dateMs: number): void {
   const offMs =
