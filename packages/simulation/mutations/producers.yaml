@@ -183,7 +183,7 @@
         }
         if (known.state === 'Ongoing') return answered(known);
         if (isTransactionPrepared(known)) return { next: known, answer: 'wait' };
-  caughtBy: { scenario: transactions, seed: 14 }
+  caughtBy: { scenario: transactions, seed: 15 }
   says: zombie-commit
 
 - name: unreplicated-marker-counts

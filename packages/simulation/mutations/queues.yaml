@@ -75,7 +75,7 @@
         else this.#abandon(range, ABANDONED_JOB_ERRORS.byLock, now);
       wrong: |-
         this.#abandon(range, ABANDONED_JOB_ERRORS.byLock, now);
-  caughtBy: { scenario: queues, seed: 4 }
+  caughtBy: { scenario: queues, seed: 2 }
   says: S3 miscounted|unfounded-dead-letter
 
 - name: share-lock-timer-forgotten
