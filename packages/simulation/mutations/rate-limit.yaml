@@ -17,7 +17,7 @@
         share.deliver(grant, isLate ? 0 : endOffset);
       wrong: |-
         share.deliver(grant, endOffset);
-  caughtBy: { scenario: rate-limit, seed: 3 }
+  caughtBy: { scenario: rate-limit, seed: 21 }
   says: S5
 
 - name: rate-whole-batches
