@@ -1,3 +1,4 @@
+import type { FetchedOffset } from '@relevo/coordination/groups/group-calls';
 import type { NodeComponent } from '@relevo/node/component';
 import type { NodeConfig } from '@relevo/node/config/node-config';
 import { ConsumableTopicCatalog } from '@relevo/node/coordinators/image-catalog';
@@ -15,12 +16,15 @@ import type { GroupMonitorDeps } from './group-monitor.ts';
 import { GroupService } from './group-service.ts';
 import { GroupStatusCalculator } from './group-status.ts';
 import type { GroupStatusCalculatorDeps } from './group-status.ts';
+import { isStaleCommit } from './missed-deletions.ts';
 
 /** The consumer group services that the handlers of all client protocols call. */
 export interface GroupServices {
   readonly groupService: GroupService;
   readonly groupMembers: GroupMemberStreams;
   readonly groupAdmin: GroupAdmin;
+  /** Whether a group that resumes at this offset may have missed deletions. */
+  readonly isStale: (offset: FetchedOffset) => boolean;
 }
 
 type Deps = PartitionBacklogServerDeps &
@@ -69,5 +73,7 @@ export function createGroupServices(
       groupMembers.close();
     },
   };
-  return { groupService, groupMembers, groupAdmin, component };
+  const isStale = (offset: FetchedOffset): boolean =>
+    isStaleCommit(deps.image(), offset.topic, offset, deps.clock.wallMs());
+  return { groupService, groupMembers, groupAdmin, isStale, component };
 }

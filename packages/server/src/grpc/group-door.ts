@@ -1,11 +1,9 @@
 /** Handlers for the gRPC service `Groups`: consumer group membership and committed offsets. */
 import { ApiError } from '@relevo/base/errors';
 import { createRpcRoute } from '@relevo/base/ports';
-import type { Clock, RpcRoute } from '@relevo/base/ports';
-import type { ClusterImage } from '@relevo/controller/image';
+import type { RpcRoute } from '@relevo/base/ports';
 import { checkGroupId } from '@relevo/coordination/groups/heartbeat-checks';
 import type { GroupServices } from '@relevo/groups/create-group-services';
-import { isStaleCommit } from '@relevo/groups/missed-deletions';
 import type { BrokerHostedGroupConsumers } from '@relevo/groups/relayed/broker-hosted-group-consumers';
 import type { NodeComponent } from '@relevo/node/component';
 import { GroupsService as methods } from '@relevo/rpc/gen/client/groups';
@@ -24,8 +22,6 @@ import {
 import { grpcCaller } from './grpc-caller.ts';
 
 export interface GroupsOverGrpcDeps extends GroupServices {
-  readonly clock: Clock;
-  readonly image: () => ClusterImage;
   readonly topics: TopicMetadataService;
   readonly transactions: TransactionService;
   readonly groupConsumers: BrokerHostedGroupConsumers;
@@ -41,8 +37,7 @@ export const groupsOverGrpc = (deps: GroupsOverGrpcDeps): NodeComponent => ({
 });
 
 const groupRoutes = ({
-  clock,
-  image,
+  isStale,
   groupService,
   groupMembers,
   transactions,
@@ -100,7 +95,7 @@ const groupRoutes = ({
     const fetch = fetchOffsetsFromGrpcRequest(request);
     return toGrpcFetchOffsetsResponse(
       await groupService.callHere(grpcCaller(context), 'fetchOffsets', fetch),
-      (each) => isStaleCommit(image(), each.topic, each, clock.wallMs()),
+      isStale,
     );
   }),
 ];
