@@ -10,6 +10,8 @@ const { Admin, ConfigResourceTypes, Consumer, IncrementalAlterConfigOperationTyp
   await import(pathToFileURL(library).href);
 
 const common = { clientId: 'interop', bootstrapBrokers: servers.split(',') };
+// By default it gives up after 3 s without a leader, and ends its stream. A busy machine can need longer.
+const patient = { ...common, retries: 30 };
 const admin = new Admin(common);
 const producers = new Map();
 
@@ -23,7 +25,8 @@ const recordOf = ({ partition, offset, timestamp, key, value, headers }) => ({
 });
 
 async function produce({ topic, records, compression = 'none', idempotent = false }) {
-  const producer = producers.get(idempotent) ?? new Producer({ ...common, idempotent });
+  const producer =
+    producers.get(idempotent) ?? new Producer({ ...(idempotent ? patient : common), idempotent });
   producers.set(idempotent, producer);
   const messages = records.map(({ partition, key, value, headers = [], timestamp }) => ({
     topic,
@@ -105,7 +108,7 @@ async function read({ topic, partition, offset, count }) {
 let member;
 async function join({ group, topic, protocol }) {
   const consumer = new Consumer({
-    ...common,
+    ...patient,
     groupId: group,
     autocommit: false,
     maxWaitTime: 200,
