@@ -96,8 +96,13 @@ async function heal(cluster: ControllerWorld): Promise<void> {
     if (!process.alive) await cluster.boot([id]);
   }
   cluster.quorum.lead(brokerId(1));
-  await cluster.until('all serve', () =>
-    NODES.every((id) => !cluster.node(id).lifecycle.fenced && cluster.broker(id)?.fenced === false),
+  await cluster.until(
+    'all serve',
+    () =>
+      cluster.hasActive() &&
+      NODES.every(
+        (id) => !cluster.node(id).lifecycle.fenced && cluster.broker(id)?.fenced === false,
+      ),
   );
   await cluster.until('all know the same', () => {
     const indexes = [...cluster.nodes.values()].map(({ publisher }) => publisher.image().index);
