@@ -366,6 +366,22 @@ describe('power cuts', () => {
     }
   });
 
+  test('a lost truncation may leave a batch that reaches into the next segment', async () => {
+    for (let seed = 0; seed < 200; seed++) {
+      await new History(seed).run([
+        { do: 'append', records: 1, valueBytes: 443 },
+        { do: 'checkpoint' },
+        { do: 'append', records: 4, valueBytes: 1 },
+        { do: 'sync' },
+        { do: 'hang' },
+        { do: 'truncate', share: 0 },
+        { do: 'append', records: 3, valueBytes: 283 },
+        { do: 'append', records: 4, valueBytes: 742 },
+        { do: 'powerCut' },
+      ]);
+    }
+  });
+
   test('synced records survive unchanged, and no others appear', async () => {
     await fc.assert(
       fc.property(

@@ -146,6 +146,8 @@ class Recovery {
   #rewind: LogRewindProgress = NO_LOG_REWIND;
   /** The base offsets of the segments that have a `.synced` marker file, which proves that they existed. Ascending. */
   #syncedSegments: Offset[] = [];
+  /** Whether the scan has stopped short of the next segment, at an intact batch that reaches into it. */
+  #hasOverlap = false;
 
   constructor(options: LogRecoveryOptions, deps: LogRecoveryDeps) {
     this.#options = options;
@@ -558,7 +560,10 @@ class Recovery {
 
   /** Checks a batch's last offset and leader epoch, and records the epoch. `after`: the log end offset so far. */
   #acceptBatch(header: BatchHeader, after: Offset, next: Segment | undefined): boolean {
-    if (next !== undefined && header.nextOffset > next.baseOffset) return false;
+    if (next !== undefined && header.nextOffset > next.baseOffset) {
+      this.#hasOverlap = after < next.baseOffset;
+      return false;
+    }
     if (header.partitionLeaderEpoch < this.#epochs.latestEpoch) return false;
     this.#epochs.begin(header.partitionLeaderEpoch, after);
     return true;
@@ -594,6 +599,8 @@ class Recovery {
         `${what}, but all records below offset ${syncedEnd} were synced`,
       );
     }
+    // A power cut has undone a truncation, and the writes after it. So the next segment was never synced.
+    if (this.#hasOverlap) return;
     const { crc32c } = this.#deps;
     const bad = { file: segment.file(), position: end.position, fileBytes, expected, crc32c };
     if ((yield* classifyInvalidTailSteps({ ...bad, gaps: this.#gaps })) === 'damaged') {
