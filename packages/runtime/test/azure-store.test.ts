@@ -79,6 +79,19 @@ test.each([
   expect(await failure(store.delete('a'))).toMatchObject({ code, isLocked });
 });
 
+test('each kind of request names an old version of the API', async () => {
+  const versions = [];
+  const store = await answering([
+    (request, response) => {
+      versions.push(request.headers['x-ms-version']);
+      fails(400, 'InvalidHeaderValue')(request, response);
+    },
+  ]);
+  const calls = [store.put('a', [ABC]), store.get('a'), store.delete('a'), keysIn(store, '')];
+  await Promise.all(calls.map(failure));
+  expect(versions).toEqual(calls.map(() => '2021-12-02'));
+});
+
 test('slow-downs are waited out, and a range that a proxy ignores is cut', async () => {
   vi.stubEnv('HTTPS_PROXY', '127.0.0.1:1');
   const store = await answering([...Array(4).fill(fails(503, 'ServerBusy')), succeeds(200, 'abc')]);

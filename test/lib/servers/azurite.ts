@@ -4,7 +4,11 @@ import { mkdtempSync } from 'node:fs';
 import { connect, createServer, type Socket } from 'node:net';
 import { join } from 'node:path';
 import { pipeline } from 'node:stream';
-import { ContainerClient, StorageSharedKeyCredential } from '@relevo/runtime/stores/azure-library';
+import {
+  AZURE_API_VERSION,
+  ContainerClient,
+  StorageSharedKeyCredential,
+} from '@relevo/runtime/stores/azure-library';
 import { fromNpm, required } from '../../interop/install.ts';
 import { freePorts } from '../ports.ts';
 import { pause } from '../wait.ts';
@@ -22,7 +26,7 @@ export async function startAzurite(directory: string) {
   const daemon = await startDaemon(
     [
       ...['env', `AZURITE_ACCOUNTS=${account}:${key}`, ...command],
-      ...['--disableTelemetry', '--skipApiVersionCheck', '--silent'],
+      ...['--disableTelemetry', '--silent'],
       ...['--blobHost', '127.0.0.1', '--blobPort', String(ownPort)],
       ...['--location', mkdtempSync(join(directory, 'azurite-'))],
     ],
@@ -41,6 +45,7 @@ export async function startAzurite(directory: string) {
   const client = new ContainerClient(
     `${endpoint}/archive`,
     new StorageSharedKeyCredential(account, key),
+    { version: AZURE_API_VERSION },
   );
   await client.create();
   return {

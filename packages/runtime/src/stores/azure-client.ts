@@ -32,11 +32,16 @@ export async function openAzureBlobContainer(
   account: AzureAccount,
   http: ObjectStoreHttpClient,
 ): Promise<ContainerClient> {
-  const { ContainerClient: Client, StorageSharedKeyCredential } =
-    await import('./azure-library.ts');
+  const {
+    AZURE_API_VERSION,
+    ContainerClient: Client,
+    StorageSharedKeyCredential,
+  } = await import('./azure-library.ts');
   const { login, endpoint } = account;
   const url = `${endpoint}/${name}`;
   const options = {
+    // The library's types lack this option, but it hands it to the code that builds each request.
+    version: AZURE_API_VERSION,
     httpClient: transport(account, http),
     retryOptions: { maxTries: 1 },
     proxyOptions: UNUSED_PROXY,
