@@ -89,6 +89,8 @@ export interface GarbageCollectionResult {
   readonly problem: string | undefined;
   /** Why an object with records of the erased topics could not be changed or deleted. */
   readonly erasureFailure: string | undefined;
+  /** False if the listing had every object that this cluster uses. Other clusters' folders are not listed. */
+  readonly mayLackObjects: boolean;
 }
 
 /**
@@ -112,6 +114,10 @@ class GarbageCollection {
   readonly #reachable: ReachableArchiveObjects;
   #deleted = 0;
   #unanswered = 0;
+  /** The number of objects in use that the listing of this cluster's folder has had. */
+  #listed = 0;
+  /** Whether this cluster may use objects in the folders of others. */
+  #borrows = false;
   #keepsErased = false;
   #failure: string | undefined;
   #erasureFailure: string | undefined;
@@ -145,6 +151,7 @@ class GarbageCollection {
       keepsErased: this.#keepsErased,
       problem: this.#reachable.problem ?? this.#failure,
       erasureFailure: this.#erasureFailure,
+      mayLackObjects: this.#borrows || this.#listed < this.#reachable.ownCount,
     };
   }
 
@@ -178,7 +185,7 @@ class GarbageCollection {
     for (const head of strays) await reachable.addPoint(head, isErased);
     await runWithConcurrencyLimit(pointers, (pointer) => reachable.addPointer(pointer));
 
-    const borrows =
+    this.#borrows =
       reachable.problem !== undefined ||
       [...reachable.generations].some((other) => other !== generation);
     const own = new Map<string, RestorePointHead | StoreError>();
@@ -202,7 +209,7 @@ class GarbageCollection {
       if (!isOwn || released.length > 0)
         await reachable.addPin(key, head, unpinned.get(clusterFolderOfPin(key)));
     }
-    return borrows ? this.#renewPins(own) : [...own.keys()];
+    return this.#borrows ? this.#renewPins(own) : [...own.keys()];
   }
 
   /** Whether `pin` is readable and names the restore point that this cluster was restored from. */
@@ -277,6 +284,7 @@ class GarbageCollection {
         this.#partsInUse(originalObjectKeyOfCopy(key)),
       );
     const sweep = async ({ key }: { readonly key: string }): Promise<void> => {
+      if (reachable.has(key)) this.#listed++;
       const original = originalObjectKeyOfCopy(key);
       // Keep the cluster's newest heartbeat object. Also keep objects with fixed keys (no random
       // suffix), such as the root objects of restore points.

@@ -79,6 +79,12 @@ export class ReachableArchiveObjects {
     return this.#found.get(folderOf(key))?.has(randomOf(key)) === true;
   }
 
+  /** The number of objects in use in this cluster's own folder. */
+  get ownCount(): number {
+    const own = [...this.#found].filter(([folder]) => folder.startsWith(`${this.#generation}/`));
+    return own.reduce((sum, [, found]) => sum + found.size, 0);
+  }
+
   /**
    * Whether garbage collection must keep the object `key`, because a damaged or missing index might
    * refer to it. If the object's topic was erased from the backups (`isErased`), a possible

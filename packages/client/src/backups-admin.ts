@@ -62,6 +62,8 @@ export interface RestoreProgress {
 }
 
 export interface PointRestoreOptions extends AdminCallOptions {
+  /** Restore the rest if objects of the point are missing, instead of rejecting with POLICY_VIOLATION. Default: false. */
+  readonly acceptLoss?: boolean;
   /** Wait until all partitions serve clients, without a limit unless `timeoutMs` is given. Default: true. */
   readonly wait?: boolean;
   /** Called about twice a second while the call waits for the restored partitions. */
@@ -164,7 +166,8 @@ export class BackupsAdmin {
       const plan = await this.restoreCluster(point, { ...options, validateOnly: true });
       return this.restoreCluster(plan.point.id, options);
     }
-    const answer = await this.#call(methods.restoreCluster, { point, validateOnly }, what, options);
+    const request = { point, validateOnly, acceptLoss: options.acceptLoss ?? false };
+    const answer = await this.#call(methods.restoreCluster, request, what, options);
     assert(answer.point !== undefined, 'the answer names its point');
     if (!validateOnly) await this.#untilLoaded(answer.topics, options);
     return { ...answer, point: answer.point, acls: answer.acls as readonly Acl[] };
@@ -176,11 +179,18 @@ export class BackupsAdmin {
    */
   async restoreTopic(point: string, options: PointTopicOptions): Promise<RestoredPointTopic> {
     checkRestore('restoreTopic', point, options, { topic: true, as: true });
-    const { topic, as = topic } = options;
+    const { topic, as = topic, acceptLoss = false } = options;
     checkTopicNameIsString(topic);
     // The client chooses the topic id, so that a retry after a lost answer succeeds.
     const topicId = uuidFromBytes(this.#ports.random.bytes(16));
-    const request = { point, topic, newName: checkedString('as', as), topicId, closedContexts: [] };
+    const request = {
+      point,
+      topic,
+      newName: checkedString('as', as),
+      topicId,
+      closedContexts: [],
+      acceptLoss,
+    };
     const what = `restoring topic "${topic}"`;
     const restored = await this.#call(methods.restoreTopicAt, request, what, options);
     await this.#untilLoaded([restored], options);
@@ -288,9 +298,11 @@ function checkRestore(
   checkedString('point', point);
   checkAdminCallOptions(`call of backups.${method}`, options, {
     ...names,
+    acceptLoss: true,
     wait: true,
     onProgress: true,
   });
+  checkedBoolean('acceptLoss', options.acceptLoss ?? false);
   checkedBoolean('wait', options.wait ?? true);
   checkFunction('onProgress', options.onProgress);
 }

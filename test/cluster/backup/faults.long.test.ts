@@ -76,6 +76,30 @@ test('a missing object is uploaded again, and a lost only copy is given up as th
   expect(await read()).toEqual(['b', 'c']);
 });
 
+test('a collection replaces what a lifecycle rule has removed, and no restore passes over it', async () => {
+  const { store, ok, fails, json, write } = await started();
+  await ok('topic create t -p 1');
+  await write('a', 'b', 'c');
+  const { id } = await json('backup create');
+  for (const path of objectsIn(store, '/0/0-')) rmSync(path);
+  await until('the warning', async () => /warn +archive.*is damaged/.test(await ok('doctor')));
+  await ok(/"relevo (.*)"/.exec(await fails('backup status'))[1]);
+  await ok('backup status');
+  const read = async (cluster: { ok: typeof ok }, topic: string) =>
+    (await cluster.ok(`consume ${topic} --from earliest`)).match(/(?<=<)\w+/g);
+  await ok('backup restore latest --topic t --as whole');
+  expect(await read({ ok }, 'whole')).toEqual(['a', 'b', 'c']);
+
+  const loss = 't-0 begins at offset 1 instead of 0';
+  expect(await fails(`backup restore ${id} --topic t --as rest`)).toContain(loss);
+  expect(await ok(`backup restore ${id} --topic t --as rest --accept-loss`)).toContain(loss);
+  expect(await read({ ok }, 'rest')).toEqual(['b', 'c']);
+  const fresh = await operate(store);
+  expect(await fresh.fails(`backup restore ${id} --execute`)).toContain(loss);
+  await fresh.ok(adviceIn(await fresh.ok(`backup restore ${id} --accept-loss`)));
+  expect(await read(fresh, 't')).toEqual(['b', 'c']);
+});
+
 test('a store that does not answer is not called damaged, and a lost one is reset as the plan says', async () => {
   const { store, ok, fails, write, read, untilRemote } = await started();
   await ok(`${TIERED} -c local.retention.ms=1`);

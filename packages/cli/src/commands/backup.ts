@@ -66,6 +66,7 @@ export function backupCommand(host: ProcessHost): Command {
     .option('--topic <topic>', 'only this topic, from a point of this cluster; it never overwrites')
     .option('--as <name>', 'restore the topic under another name')
     .option('--execute', 'restore the cluster')
+    .option('--accept-loss', 'restore the rest, if objects of the point are missing from the store')
     .option('--no-wait', 'do not wait until the partitions serve clients')
     .action(commandAction(host, restore));
   backup
@@ -133,6 +134,7 @@ interface RestoreOptions {
   readonly topic?: string;
   readonly as?: string;
   readonly execute?: boolean;
+  readonly acceptLoss?: boolean;
   readonly wait: boolean;
 }
 
@@ -142,7 +144,7 @@ async function restore(
   options: RestoreOptions,
 ): Promise<void> {
   const { connect, out } = context;
-  const { topic, as, wait } = options;
+  const { topic, as, wait, acceptLoss = false } = options;
   if (as !== undefined && topic === undefined) throw usageError('--as needs --topic');
   const wanted = parseRestorePointChoice(out, given);
   const { admin } = await connect();
@@ -154,7 +156,12 @@ async function restore(
       options,
     );
   const point = await chooseRestorePoint(admin, wanted, 'own');
-  const restored = await admin.backups.restoreTopic(point, { topic, as, ...waiting(out, wait) });
+  const restored = await admin.backups.restoreTopic(point, {
+    topic,
+    as,
+    acceptLoss,
+    ...waiting(out, wait),
+  });
   if (!out.json) out.progressDone();
   out.result(
     { ...restored, restored: true },
@@ -170,22 +177,25 @@ async function restoreCluster(
   context: CommandContext,
   { backups }: Admin,
   point: string,
-  { execute = false, wait }: RestoreOptions,
+  { execute = false, acceptLoss = false, wait }: RestoreOptions,
 ): Promise<void> {
   const { out } = context;
   // Always do a dry run first, because only a dry run fails if this cluster was already restored. A
   // real restore would be taken for a retry of the earlier one, and succeed without any effect.
-  const plan = await backups.restoreCluster(point, { validateOnly: true });
+  const plan = await backups.restoreCluster(point, { validateOnly: true, acceptLoss });
   const { id } = plan.point;
   if (!out.json) out.result(plan, (shown) => `${restoredClusterText(shown, out.style)}\n`);
-  const restored = execute ? await backups.restoreCluster(id, waiting(out, wait)) : plan;
+  const restored = execute
+    ? await backups.restoreCluster(id, { acceptLoss, ...waiting(out, wait) })
+    : plan;
   if (!out.json) out.progressDone();
   out.result(
     { ...restored, executed: execute },
     (shown) =>
       `${execute ? 'restored' : 'would restore'} cluster ${shown.point.clusterId} from ${restorePointText(shown.point)}`,
   );
-  const command = relevoCommandLineText(context, `backup restore ${id} --execute`);
+  const flags = acceptLoss ? '--execute --accept-loss' : '--execute';
+  const command = relevoCommandLineText(context, `backup restore ${id} ${flags}`);
   if (execute) noteRestored(context, wait);
   else if (!out.json) out.note(`nothing was changed; to restore this: ${command}`);
 }

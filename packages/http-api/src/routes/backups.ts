@@ -1,6 +1,7 @@
 import { z } from 'zod';
 import {
   booleanSchema,
+  defaultFalseFlagSchema,
   executeFlagSchema,
   resourceNameSchema,
   numberSchema,
@@ -11,6 +12,9 @@ import type { Route } from '../route.ts';
 
 const strings = z.array(stringSchema);
 const wanted = resourceNameSchema.describe('The id of a point, or `latest`.');
+const acceptLoss = defaultFalseFlagSchema.describe(
+  'Restore the rest, if objects of the point are missing from the store.',
+);
 const generation = stringSchema.describe("The cluster's folder in the store.");
 
 const point = z
@@ -98,7 +102,7 @@ export const BACKUP_ROUTES = {
     method: 'POST',
     path: '/v1/backups/points/{point}/restore',
     summary: 'Restore everything into this cluster, which must have no topics',
-    input: z.strictObject({ point: wanted, execute: executeFlagSchema }),
+    input: z.strictObject({ point: wanted, execute: executeFlagSchema, acceptLoss }),
     output: z.object({
       point: point.optional(),
       topics: z.array(restoredTopic),
@@ -126,6 +130,7 @@ export const BACKUP_ROUTES = {
       point: wanted,
       topic: resourceNameSchema,
       as: resourceNameSchema.optional().describe('The name of the new topic. Default: the same.'),
+      acceptLoss,
     }),
     output: restoredTopic,
   },

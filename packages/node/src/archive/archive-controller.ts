@@ -61,6 +61,7 @@ export class ArchiveController implements NodeComponent {
       ...deps,
       logger: rateLimitedLogger(deps),
       catalog: new RestorePointCatalog(deps.objects),
+      onMissingUploads: () => this.#backups.audit.suspect(),
     };
     this.#backups = new BackupManager(this.#deps);
   }

@@ -30,4 +30,6 @@ export interface ArchiveControllerDeps
 
 export interface ArchiveDeps extends ArchiveControllerDeps {
   readonly catalog: RestorePointCatalog;
+  /** Called when a restore finds that objects have left the store, so that they are uploaded again. */
+  readonly onMissingUploads: () => void;
 }

@@ -42,6 +42,7 @@ import { FutureDatedRestorePointAges } from './future-dated-restore-point-ages.t
 import { RestorePointRequestCoalescer } from './restore-point-request-coalescer.ts';
 import { ObjectStoreScrubber } from './object-store-scrubber.ts';
 import { ArchiveErasureDelayReporter } from './archive-erasure-delay-reporter.ts';
+import { UploadAudit } from './upload-audit.ts';
 
 const TICK_MS = 100;
 /** How long the controller keeps trying to make a backup that a user has requested. */
@@ -59,6 +60,7 @@ export class BackupManager {
    */
   readonly mutex: Semaphore = new Semaphore(1);
   readonly health: ObjectStoreScrubber;
+  readonly audit: UploadAudit;
   readonly #deps: ArchiveDeps;
   readonly #collections = new Semaphore(1);
   readonly #requests = new RestorePointRequestCoalescer(this.mutex, (allowPartial) =>
@@ -96,6 +98,7 @@ export class BackupManager {
     this.#deps = deps;
     const { metrics, image, controller } = deps;
     this.health = new ObjectStoreScrubber(deps);
+    this.audit = new UploadAudit(deps, this.health);
     this.#ages = new FutureDatedRestorePointAges(deps);
     this.#holds = new ArchiveErasureDelayReporter(deps, this.#ages);
     const tasks: ArchiveTask[] = [
@@ -112,6 +115,11 @@ export class BackupManager {
         run: () => this.mutex.run(() => this.#updateList()),
       },
       { what: 'collect garbage', isDue: () => this.#isRoundDue, run: () => this.collect() },
+      {
+        what: 'look for missing uploads',
+        isDue: () => this.audit.isDue,
+        run: () => this.#collections.run(() => this.audit.run()),
+      },
     ];
     this.#tasks = new ArchiveTasks(
       [...tasks, ...this.health.tasks, this.#holds.task, this.#ages.task],
@@ -236,6 +244,7 @@ export class BackupManager {
       this.#isSwept = true;
       this.#undeletable.clear();
       this.#keptFor = collected.problem;
+      if (collected.mayLackObjects) this.audit.suspect();
       this.#holds.invalidate();
       logger.info('collected garbage in the store', {
         round: roots.round,

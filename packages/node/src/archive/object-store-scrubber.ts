@@ -108,6 +108,11 @@ export class ObjectStoreScrubber {
     return problems;
   }
 
+  /** Whether leaders have yet to replace damaged uploads of tiered logs. */
+  get isRepairing(): boolean {
+    return this.#state?.damage.spans.some(({ isLost }) => !isLost) === true;
+  }
+
   /** Drops the in-memory state, and stops any scan for damage. Call it when this is not the active controller. */
   forget(): void {
     this.#loaded = undefined;

@@ -2,7 +2,6 @@
  * Restores a cluster or a topic from a backup. The restored partitions refer to the backup's
  * objects in the object store, so those objects are not copied.
  */
-import { partitionBackupsOf } from '@relevo/archive/backups';
 import { isCompleteRestorePoint } from '@relevo/archive/restore-point-catalog';
 import type { RestorePointHead, RestorePointSummary } from '@relevo/archive/restore-point-catalog';
 import { metadataBackupsFolder, uniqueObjectKey } from '@relevo/archive/keys';
@@ -49,6 +48,7 @@ import type { ArchiveDeps } from './archive-deps.ts';
 import { buildRestoreFencingRecords, appendRecordsToBackup } from './client-fences.ts';
 import type { RestoreFencingRecords } from './client-fences.ts';
 import { partialRestorePointWarnings } from './partial-points.ts';
+import { restorableBackups } from './restorable-backups.ts';
 import {
   preserveOffsetRetention,
   preserveRecordRetention,
@@ -93,7 +93,7 @@ export interface RestoredCluster {
 
 export async function restoreCluster(
   deps: ArchiveDeps,
-  request: { readonly point: string; readonly validateOnly: boolean },
+  request: { readonly point: string; readonly validateOnly: boolean; readonly acceptLoss: boolean },
 ): Promise<RestoredCluster> {
   const { catalog, random, logger } = deps;
   const image = deps.image();
@@ -120,7 +120,8 @@ export async function restoreCluster(
   if (writes && !(await catalog.pin(scope, head, random)))
     throw restorePointNotFoundError(`the point ${point.id} has just expired`);
 
-  const backups = await partitionBackupsOf(deps.objects, head);
+  const checked = isRepeat ? [] : source.topicsById.values();
+  const { backups, losses } = await restorableBackups(deps, head, checked, request);
   // A dry run skips reading the coordinators' logs, which can be large.
   const fences = await buildRestoreFencingRecords(deps, source, writes ? backups : []);
   // Tell the partition leaders which transactions were committing at the time of the backup, so
@@ -144,6 +145,7 @@ export async function restoreCluster(
   );
   const warnings = [
     ...partialRestorePointWarnings(point),
+    ...losses,
     ...fences.warnings,
     ...differences(image, source),
     ...rackWarnings(deps, all, source.brokerSettings.get(ALL_BROKERS)),
@@ -182,6 +184,7 @@ export async function restoreTopic(
   deps: ArchiveDeps,
   request: Readonly<Record<'point' | 'topic' | 'newName' | 'topicId', string>> & {
     readonly closedContexts: readonly string[];
+    readonly acceptLoss: boolean;
   },
 ): Promise<RestoredTopic> {
   const image = deps.image();
@@ -205,11 +208,12 @@ export async function restoreTopic(
       const message = `the copy keeps its schema context, which needs the right "read" on the subjects "${context}${target.name}-key" and "-value": ask an operator for it`;
       throw new ApiError('SUBJECT_AUTHORIZATION_FAILED', message);
     }
-    const backups = await partitionBackupsOf(deps.objects, head);
-    const statesId = source.topicsByName.get(TRANSACTIONS_TOPIC)?.id;
+    const states = source.topicsByName.get(TRANSACTIONS_TOPIC);
+    const checked = isRepeat ? [] : [topic].concat(states ?? []);
+    const { backups, losses } = await restorableBackups(deps, head, checked, request);
     const committed = await committingProducerIdsInBackup(
       deps,
-      backups.filter((one) => one.topicId === statesId),
+      backups.filter((one) => one.topicId === states?.id),
     );
     const restore = new Restore(deps, scope, head, backups);
     const { topics, warnings } = preserveRecordRetention(
@@ -226,7 +230,10 @@ export async function restoreTopic(
     for (const warning of rackWarnings(deps, [topic]))
       deps.logger.warn('a topic is restored into too few racks', { topic: target.name, warning });
     if (!isRepeat) await restore.commit();
-    return { ...restored, warnings: [...partialRestorePointWarnings(head.point), ...warnings] };
+    return {
+      ...restored,
+      warnings: [...partialRestorePointWarnings(head.point), ...losses, ...warnings],
+    };
   }
   if (request.point !== LATEST_RESTORE_POINT && !image.points.has(request.point))
     throw restorePointNotFoundError('this cluster has no restore point with that id');

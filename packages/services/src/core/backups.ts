@@ -105,7 +105,7 @@ export class BackupService {
     request: Omit<RequestOf<'restoreTopicAt'>, 'closedContexts'>,
   ): AnswerOf<'restoreTopicAt'> {
     const { access, admin, random, image } = this.#deps;
-    const { point, topic } = request;
+    const { point, topic, acceptLoss } = request;
     const newName = request.newName || topic;
     checkTopicNameLength(topic);
     access.check(caller, 'restoreTopic', 'topic', topic);
@@ -126,6 +126,7 @@ export class BackupService {
         newName,
         topicId,
         closedContexts: [...closed],
+        acceptLoss,
       })
       .then((answer) => {
         details.point = answer.point;

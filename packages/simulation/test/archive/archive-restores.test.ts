@@ -222,7 +222,7 @@ test('damage in the log of a coordinator is named, and does not keep the topics 
     await old.world.sleep(1000);
     await old.backups.create();
     const folder = Buffer.from(old.led('__transaction_state').at.topicId, 'base64url');
-    old.store.objects.delete(old.store.keys(`/ranges/${folder.toString('hex')}/`)[0]);
+    old.store.damage(old.store.keys(`/ranges/${folder.toString('hex')}/`)[0], 70);
     const fresh = await old.another('second', 1);
     const { warnings } = await fresh.backups.restoreCluster('latest', { wait: false });
     expect(warnings.join()).toContain('the clients of __transaction_state-0 are not fenced');

@@ -785,6 +785,10 @@ export interface RestoreClusterRequest {
   readonly point: string;
   /** Only tells what would be restored. */
   readonly validateOnly: boolean;
+  /**
+   * Restore the rest, if objects of the point are missing from the store. Otherwise that is a POLICY_VIOLATION.
+   */
+  readonly acceptLoss: boolean;
 }
 
 /** Creates a RestoreClusterRequest. Missing fields get proto3's default. */
@@ -793,6 +797,7 @@ export const restoreClusterRequest = (
 ): RestoreClusterRequest => ({
   point: init.point ?? '',
   validateOnly: init.validateOnly ?? false,
+  acceptLoss: init.acceptLoss ?? false,
 });
 
 export const RestoreClusterRequestCodec: MessageCodec<RestoreClusterRequest> = messageCodec(
@@ -805,6 +810,7 @@ function sizeRestoreClusterRequest(message: RestoreClusterRequest, encoder: Enco
   let size = 0;
   if (message.point !== '') size += 1 + encoder.stringSize(message.point);
   if (message.validateOnly) size += 1 + 1;
+  if (message.acceptLoss) size += 1 + 1;
   return size;
 }
 
@@ -817,11 +823,16 @@ function writeRestoreClusterRequest(message: RestoreClusterRequest, encoder: Enc
     encoder.byte(16);
     encoder.bool(message.validateOnly);
   }
+  if (message.acceptLoss) {
+    encoder.byte(120);
+    encoder.bool(message.acceptLoss);
+  }
 }
 
 function readRestoreClusterRequest(decoder: Decoder, end: number): RestoreClusterRequest {
   let point: string = '';
   let validateOnly: boolean = false;
+  let acceptLoss: boolean = false;
   while (decoder.at < end) {
     const tag = decoder.uint32();
     switch (tag) {
@@ -831,12 +842,15 @@ function readRestoreClusterRequest(decoder: Decoder, end: number): RestoreCluste
       case 16:
         validateOnly = decoder.bool();
         break;
+      case 120:
+        acceptLoss = decoder.bool();
+        break;
       default:
         decoder.skip(tag);
     }
   }
   decoder.close(end);
-  return { point, validateOnly };
+  return { point, validateOnly, acceptLoss };
 }
 
 export interface RestoreClusterResponse {
@@ -963,6 +977,10 @@ export interface RestoreTopicAtRequest {
    * Only between nodes; a client's value is ignored. The schema contexts that the caller may not give to the new topic.
    */
   readonly closedContexts: readonly string[];
+  /**
+   * Restore the rest, if objects of the point are missing from the store. Otherwise that is a POLICY_VIOLATION.
+   */
+  readonly acceptLoss: boolean;
 }
 
 /** Creates a RestoreTopicAtRequest. Missing fields get proto3's default. */
@@ -974,6 +992,7 @@ export const restoreTopicAtRequest = (
   newName: init.newName ?? '',
   topicId: init.topicId ?? '',
   closedContexts: init.closedContexts ?? [],
+  acceptLoss: init.acceptLoss ?? false,
 });
 
 export const RestoreTopicAtRequestCodec: MessageCodec<RestoreTopicAtRequest> = messageCodec(
@@ -989,6 +1008,7 @@ function sizeRestoreTopicAtRequest(message: RestoreTopicAtRequest, encoder: Enco
   if (message.newName !== '') size += 1 + encoder.stringSize(message.newName);
   if (message.topicId !== '') size += 1 + encoder.stringSize(message.topicId);
   for (const item of message.closedContexts) size += 1 + encoder.stringSize(item);
+  if (message.acceptLoss) size += 1 + 1;
   return size;
 }
 
@@ -1013,6 +1033,10 @@ function writeRestoreTopicAtRequest(message: RestoreTopicAtRequest, encoder: Enc
     encoder.byte(42);
     encoder.string(item);
   }
+  if (message.acceptLoss) {
+    encoder.byte(120);
+    encoder.bool(message.acceptLoss);
+  }
 }
 
 function readRestoreTopicAtRequest(decoder: Decoder, end: number): RestoreTopicAtRequest {
@@ -1021,6 +1045,7 @@ function readRestoreTopicAtRequest(decoder: Decoder, end: number): RestoreTopicA
   let newName: string = '';
   let topicId: string = '';
   const closedContexts: string[] = [];
+  let acceptLoss: boolean = false;
   while (decoder.at < end) {
     const tag = decoder.uint32();
     switch (tag) {
@@ -1039,12 +1064,15 @@ function readRestoreTopicAtRequest(decoder: Decoder, end: number): RestoreTopicA
       case 42:
         closedContexts.push(decoder.string());
         break;
+      case 120:
+        acceptLoss = decoder.bool();
+        break;
       default:
         decoder.skip(tag);
     }
   }
   decoder.close(end);
-  return { point, topic, newName, topicId, closedContexts };
+  return { point, topic, newName, topicId, closedContexts, acceptLoss };
 }
 
 export interface RestoredPointTopic {
