@@ -339,7 +339,7 @@ test('each command that connects has a row, or is known to only read', async () 
 /** Runs the commands that a command has printed, without those that go on until Ctrl-C. */
 async function pasteAll({ stdout, stderr }: Outcome): Promise<void> {
   for (const command of commandsIn(stdout + stderr)) {
-    if (/OLD_SITE|^relevo profile/.test(command)) continue;
+    if (command.startsWith('relevo profile')) continue;
     expect.soft(command).toContain(` --bootstrap ${named.address}`);
     const pasted = await paste(argumentsOf(command).filter((word) => word !== '--watch'));
     expect.soft(pasted.stderr, command).not.toMatch(/unknown (option|command)/);

@@ -107,13 +107,21 @@ export class MirrorsAdmin {
   /** Describes all mirrors, without their partitions. */
   async list(options: AdminCallOptions = {}): Promise<readonly wire.MirrorStatus[]> {
     checkAdminCallOptions('call of mirrors.list', options);
-    return this.#describe('', 'listing the mirrors', options);
+    return this.#describe({ name: '', asksSource: false }, 'listing the mirrors', options);
   }
 
   async status(name: string, options: AdminCallOptions = {}): Promise<wire.MirrorStatus> {
     checkAdminCallOptions('call of mirrors.status', options);
+    return this.#status(name, false, options);
+  }
+
+  async #status(
+    name: string,
+    asksSource: boolean,
+    options: AdminCallOptions,
+  ): Promise<wire.MirrorStatus> {
     const [status] = await this.#describe(
-      checkedString('name', name),
+      { name: checkedString('name', name), asksSource },
       `describing mirror "${name}"`,
       options,
     );
@@ -126,7 +134,7 @@ export class MirrorsAdmin {
     checkAdminCallOptions('call of mirrors.settledStatus', options);
     return this.#retryWhileTransient(
       options,
-      () => this.status(name, options),
+      () => this.#status(name, true, options),
       ({ problems, topics }) => [...problems, ...topics.map(({ problem }) => problem)],
     );
   }
@@ -181,7 +189,7 @@ export class MirrorsAdmin {
       signal,
     };
     const { address } = await metadata.anyBroker
-      .attempt(methods.describeMirrors, { name }, probe)
+      .attempt(methods.describeMirrors, { name, asksSource: false }, probe)
       .catch((thrown: unknown) =>
         explainNoMirrors(
           toRelevoError(what, thrown instanceof AnyBrokerCallFailure ? thrown.error : thrown),
@@ -256,15 +264,17 @@ export class MirrorsAdmin {
   /**
    * Makes a former primary cluster mirror the new primary; without `execute`, it only returns the
    * plan. Records that only this cluster had are saved in topics that `status` lists. `definition`
-   * is needed only if the mirror does not exist yet.
+   * is needed only if the mirror does not exist yet. At the site that was promoted, the call is
+   * refused, unless `endDrill` says that the applications have stayed at the source.
    */
   async rejoin(
     name: string,
     definition: MirrorDefinition = {},
     options: Watched<wire.RejoinMirrorRequest, wire.MirrorStatus> = {},
   ): Promise<wire.MirrorPlan> {
+    const defaults = { execute: false, endDrill: false };
     const request = {
-      ...requestOf('rejoin', name, options, { execute: false }, { onProgress: true }),
+      ...requestOf('rejoin', name, options, defaults, { onProgress: true }),
       definition: definitionOf(definition),
     };
     const plan = await this.#call(
@@ -371,11 +381,11 @@ export class MirrorsAdmin {
   }
 
   async #describe(
-    name: string,
+    request: wire.DescribeMirrorsRequest,
     what: string,
     options: AdminCallOptions,
   ): Promise<readonly wire.MirrorStatus[]> {
-    const answer = this.#calls.read(methods.describeMirrors, { name }, what, options);
+    const answer = this.#calls.read(methods.describeMirrors, request, what, options);
     return (await answer.catch(explainNoMirrors)).mirrors;
   }
 

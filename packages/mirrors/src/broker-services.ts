@@ -28,6 +28,8 @@ export interface Caller {
   readonly address: string;
   readonly clientId: string;
   readonly protocol: string;
+  /** Tells when the request came, and whether the client has given it up by now. */
+  readonly arrival?: (() => { readonly atMs: number; readonly isAbandoned: boolean }) | undefined;
 }
 
 /** Creates a `Caller` identity for a change that a mirror makes by itself, not for a client. */

@@ -27,6 +27,7 @@ import {
   MQTT_SESSIONS_TOPIC,
 } from '@relevo/coordination/carried/entries';
 import { hasRetryAdvice, errorMessageWithRetryAdvice } from '@relevo/domain/transient-errors';
+import { isUnfinishedSwitch } from '@relevo/domain/mirror-hints';
 import { SCHEDULES_TOPIC } from '@relevo/domain/schedules';
 import { SCHEMA_CONTEXT_SETTING } from '@relevo/domain/schema-contexts';
 import { firstTimeline, timelineForkBetween } from '@relevo/domain/timeline';
@@ -35,13 +36,14 @@ import { TRANSACTIONS_TOPIC } from '@relevo/domain/transactions-topic';
 import { topicEnds } from '@relevo/rpc/gen/cluster/controller-admin';
 import type { MirrorProgress } from '@relevo/rpc/gen/cluster/mirror-peers';
 import type { AclSync } from './acl-sync.ts';
-import { abridgedList, formatMessageWithNames } from './copy-support.ts';
+import { abridgedList } from './copy-support.ts';
 import type { GroupOffsetSync } from './group-offset-sync.ts';
 import {
   MIRROR_OPERATOR_NOTES_MAX,
   MirroredTopicTruncator,
 } from './handover/mirrored-topic-truncator.ts';
 import type { MirroredTopicTruncatorDeps } from './handover/mirrored-topic-truncator.ts';
+import { unfinishedSwitchProblems } from './handover/unfinished-switch.ts';
 import {
   groupsStillReadingSource,
   countStrandedOffsets,
@@ -189,7 +191,9 @@ export class MirrorCoordinator {
     }
     const refreshMs = Math.min(
       this.#link.options.refreshMs || REFRESH_MS,
-      before.some(hasRetryAdvice) ? PASSING_REFRESH_MS : Infinity,
+      before.some(hasRetryAdvice) || before.some(isUnfinishedSwitch)
+        ? PASSING_REFRESH_MS
+        : Infinity,
     );
     const isDue = clock.monotonicMs() >= this.#refreshedMs + refreshMs;
     const layout = this.#failoverPoints?.layout ?? this.#layout;
@@ -309,13 +313,8 @@ export class MirrorCoordinator {
       this.#outcome = { ...this.#outcome, problems, warnings };
       return;
     }
-    const { metadata, frozen } = look;
-    warnings.push(
-      ...formatMessageWithNames(
-        'these topics take no writes on either side, because a switch has frozen them; repeat it, or end it with --cancel',
-        frozen,
-      ),
-    );
+    const { metadata, unfinishedSwitch } = look;
+    problems.push(...unfinishedSwitch);
     if (this.#isCopying) {
       const selected = topicsSelectedByMirror(link, metadata);
       problems.push(...((await this.#followTopics(mirror, selected).catch(note)) ?? []));
@@ -332,7 +331,7 @@ export class MirrorCoordinator {
       const topics = this.#topics().filter(
         (one) =>
           isTopicStillMirrored(one) &&
-          unmirrorableTopicReason(metadata.topics.get(one.name), one.sourceTopicId) === undefined &&
+          unmirrorableTopicReason(metadata.topics.get(one.name), one) === undefined &&
           mirroringHaltReason(image(), link, one) === undefined,
       );
       warnings.push(...((await groupOffsets.copy(link, topics).catch(note)) ?? []));
@@ -348,10 +347,10 @@ export class MirrorCoordinator {
     };
   }
 
-  /** Reads the source's metadata, and lists the mirrored topics that are frozen (closed to writes) there. */
+  /** Reads the source's metadata, and returns the problem of an unfinished switch if there is one. */
   async #readSourceMetadata(): Promise<{
     readonly metadata: SourceMetadata;
-    readonly frozen: string[];
+    readonly unfinishedSwitch: string[];
   }> {
     const { source } = this.#link;
     const all = await source.metadata();
@@ -359,12 +358,9 @@ export class MirrorCoordinator {
       source,
       topicsSelectedByMirror(this.#link, all),
     );
-    const frozen = this.#topics().filter(
-      ({ name, phase }) => phase === 'mirroring' && described?.get(name)?.isFrozen,
-    );
     return {
       metadata: withoutReverseMirrors(this.#deps.image(), all, described),
-      frozen: frozen.map(({ name }) => name),
+      unfinishedSwitch: unfinishedSwitchProblems(this.#deps.image(), this.#link.name, described),
     };
   }
 
@@ -443,12 +439,7 @@ export class MirrorCoordinator {
     if (await cancels((topic) => mirroringHaltReason(this.#deps.image(), this.#link, topic)))
       return undefined;
     const { topics: found } = await source.metadata(topics.map(({ name }) => name));
-    if (
-      await cancels(({ name, sourceTopicId }) =>
-        unmirrorableTopicReason(found.get(name), sourceTopicId),
-      )
-    )
-      return undefined;
+    if (await cancels((one) => unmirrorableTopicReason(found.get(one.name), one))) return undefined;
     const now = await fetchSourceOffsets(source, [...found.values()], 'latest');
     const growth = ({ name, ends }: MirroredTopic): string | undefined =>
       now.get(name)?.join() === ends.join()

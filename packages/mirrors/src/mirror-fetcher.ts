@@ -1,4 +1,5 @@
 /** Fetches the partitions of one mirror that this broker leads: one loop for each broker of the source. */
+import { shellOption } from '@relevo/base/shell-words';
 import { defined } from '@relevo/base/assert';
 import type { Counter, InjectableIoPorts } from '@relevo/base/ports';
 import { sleep, sleepOrYield } from '@relevo/base/sleep';
@@ -135,7 +136,7 @@ export class MirrorFetcher {
       const locate = async (fetched: Fetched): Promise<void> => {
         const { held, topic: entry, checkpoint } = fetched.copy;
         const topic = topics.get(held.topic);
-        const why = unmirrorableTopicReason(topic, entry?.sourceTopicId);
+        const why = entry ? unmirrorableTopicReason(topic, entry) : 'it is no longer mirrored';
         const place = why === undefined ? topic?.partitions[held.number] : undefined;
         fetched.place = place !== undefined && place.leader >= 0 ? place : undefined;
         if (fetched.place !== undefined || checkpoint.stopReason !== '') return;
@@ -328,15 +329,18 @@ export class MirrorFetcher {
 
   async #outOfRange(asked: readonly Asked[]): Promise<void> {
     if (asked.length === 0) return;
-    const { source, followsLogStart } = this.#link;
+    const { name, source, options, followsLogStart } = this.#link;
     const positions = asked.map(({ position }) => position);
     const starts = await source.offsets(positions, 'earliest');
     const ends = await source.offsets(positions, 'latest');
     await Promise.all(
       asked.map(({ fetched: { copy }, position: { topic, offset } }, at) => {
         const bounds = { start: starts[at] ?? offset, end: ends[at] ?? offset };
+        // The option replaces the stored list, so the advice repeats that.
+        const skipping = [...options.followLogStart, topic].join();
+        const advice = `"relevo mirror alter ${name} ${shellOption('follow-log-start', skipping)}" skips them`;
         return copy.attempt(() =>
-          copy.outOfRange(offset, { ...bounds, maySkip: followsLogStart(topic) }),
+          copy.outOfRange(offset, { ...bounds, maySkip: followsLogStart(topic) }, advice),
         );
       }),
     );

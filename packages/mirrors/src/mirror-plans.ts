@@ -7,6 +7,7 @@ import { sleepOrYield } from '@relevo/base/sleep';
 import { isTopicStillMirrored, topicsOfMirror } from '@relevo/controller/parts/mirrors';
 import type { MirroredTopic } from '@relevo/controller/parts/mirrors';
 import { isCompacted, topicSettings } from '@relevo/controller/settings/topic-config';
+import { mirrorArguments } from '@relevo/domain/mirror-hints';
 import type { MirrorPlan } from '@relevo/rpc/gen/client/mirrors';
 import type { MirrorControllerCalls } from './broker-services.ts';
 import { topicNotAdoptedMessage } from './mirror-coordinator.ts';
@@ -250,10 +251,10 @@ export async function planMirrorPromotion(
   const image = deps.image();
 
   const blockers = entries.flatMap((entry) => {
-    const { name, sourceTopicId } = entry;
+    const { name } = entry;
     let why =
       mirroringHaltReason(image, link, entry) ??
-      unmirrorableTopicReason(metadata.topics.get(name), sourceTopicId);
+      unmirrorableTopicReason(metadata.topics.get(name), entry);
     const differs = (other: Offsets): boolean => other.get(name)?.join() !== ends.get(name)?.join();
     if (differs(before.ends)) why ??= 'it still grows at the source: stop its producers';
     if (differs(stable)) why ??= 'a transaction is open at the source: let it end or time out';
@@ -268,7 +269,7 @@ export async function planMirrorPromotion(
       blockers.push(
         isOwn
           ? topicNotAdoptedMessage(name)
-          : `topic "${name}" is new at the source: try again shortly, or see "relevo mirror status" for what keeps it out`,
+          : `topic "${name}" is new at the source: try again shortly, or see "relevo mirror status ${link.name}" for what keeps it out`,
       );
   }
   const earlier = new Map(
@@ -308,7 +309,7 @@ export const deletedCopyPromotionWarnings = (
     .filter(({ name }) => link.selectsTopic(name) && topics.has(name))
     .map(
       ({ name }) =>
-        `topic "${name}" is left out, because its copy was deleted: "relevo mirror resync --topics" copies it again`,
+        `topic "${name}" is left out, because its copy was deleted: "relevo mirror resync ${mirrorArguments(link.name, [name])}" copies it again`,
     );
 
 function isFollowed({ image }: MirrorPlansDeps, name: string): boolean {

@@ -18,6 +18,7 @@ import {
   topicsOfMirror,
 } from '@relevo/controller/parts/mirrors';
 import type { MirrorEntry, MirroredTopic } from '@relevo/controller/parts/mirrors';
+import { mirrorArguments, unfinishedSwitchAdvice } from '@relevo/domain/mirror-hints';
 import { retryWhileTransient } from '@relevo/domain/transient-errors';
 import type * as api from '@relevo/rpc/gen/client/mirrors';
 import { topicEnds } from '@relevo/rpc/gen/cluster/controller-admin';
@@ -34,6 +35,12 @@ import {
 } from './handover/planned-switch.ts';
 import { planMirrorRejoin } from './handover/rejoin-plan.ts';
 import { strandedRecordBackupTopicName } from './handover/stranded-records.ts';
+import {
+  askForUnfinishedSwitch,
+  checkSwitchIsUndoable,
+  checkSwitchIsWanted,
+  frozenTopicsOf,
+} from './handover/unfinished-switch.ts';
 import { checkNoReverseMirrors } from './leftovers.ts';
 import {
   checkMirrorDefinition,
@@ -100,13 +107,15 @@ export class MirrorAdmin {
   async create(caller: Caller, request: api.CreateMirrorRequest): Promise<api.MirrorPlan> {
     const { name, definition = NO_DEFINITION, validateOnly } = request;
     await this.#authorizeManagement(caller);
-    const existing = this.#deps.image().mirrors.get(name)?.definition;
-    // Succeed if an identical mirror exists: the client may be retrying after a lost response.
-    if (!validateOnly && existing && bytesEqual(existing, encodeMirrorDefinition(definition)))
-      return NO_PLAN;
-    checkNewMirror(this.#deps.image(), name);
+    const known = this.#deps.image().mirrors.get(name);
+    // Succeed if an identical mirror exists: the client may be retrying after a lost response, or
+    // the operator repeats an interrupted command, which begins with a dry run.
+    const isRepeat = known && bytesEqual(known.definition, encodeMirrorDefinition(definition));
+    if (isRepeat && !validateOnly) return NO_PLAN;
+    if (!isRepeat || known.isClosed || known.isPaused) checkNewMirror(this.#deps.image(), name);
     checkMirrorDefinition(definition);
     const { plan, sourceClusterId } = await this.#plan({ name }, definition, planMirrorDefinition);
+    if (isRepeat && plan.blockers.length === 0) await this.#untilCreated(plan.topics);
     if (validateOnly) return plan;
     checkNoMirrorPlanBlockers(plan);
     const value = {
@@ -169,21 +178,28 @@ export class MirrorAdmin {
 
   async describe(
     caller: Caller,
-    { name }: api.DescribeMirrorsRequest,
+    { name, asksSource }: api.DescribeMirrorsRequest,
   ): Promise<api.DescribeMirrorsResponse> {
     const { access, freshness, image, host } = this.#deps;
     access.check(caller, 'describeMirrors', 'cluster');
     await freshness.untilCurrent();
     const describe = async (one: string): Promise<api.MirrorStatus> => {
       const running = host.running(one);
-      const progress = await running.clusterProgress();
-      const status = mirrorStatus(image(), mirrorNamed(image(), one), running.link, progress);
+      const [progress, update] = await Promise.all([
+        running.clusterProgress(),
+        asksSource ? askForUnfinishedSwitch(this.#deps, running.link) : undefined,
+      ]);
+      const seen = mirrorStatus(image(), mirrorNamed(image(), one), running.link, progress);
+      const status = update?.(seen) ?? seen;
       return name === ''
         ? { ...status, topics: status.topics.map((topic) => ({ ...topic, partitions: [] })) }
         : status;
     };
     const names = name === '' ? [...image().mirrors.keys()].sort() : [name];
-    return { mirrors: await Promise.all(names.map(describe)) };
+    const frozenTopics = (asksSource ? frozenTopicsOf(image()) : []).filter((topic) =>
+      access.allows(caller, 'listOffsets', 'topic', topic),
+    );
+    return { mirrors: await Promise.all(names.map(describe)), frozenTopics };
   }
 
   async resync(
@@ -254,11 +270,13 @@ export class MirrorAdmin {
       const plan = await planSwitchover(this.#deps, running, entries, isAll);
       if (!request.execute) return plan;
       checkNoMirrorPlanBlockers(plan);
+      checkSwitchIsWanted(this.#deps.image(), mirror, caller);
       const ends = await freezeSourceTopics(this.#deps, running.link, entries).catch(
         async (error: unknown) => {
           const outcome = await this.#cancelSwitch(caller, mirror, request).then(
             () => 'the source takes writes again',
-            () => 'the source may still be frozen: repeat the switch, or end it with --cancel',
+            () =>
+              `the source may still be frozen: ${unfinishedSwitchAdvice(mirrorArguments(mirror.name, request.topics))}`,
           );
           throw new ApiError('POLICY_VIOLATION', `${errorMessageOf(error)}; ${outcome}`, {
             cause: error,
@@ -291,6 +309,7 @@ export class MirrorAdmin {
       'switchMirror',
       { ...request, cancel: true },
     ]);
+    checkSwitchIsUndoable(this.#topics(mirror.name, request.topics));
     const entries = following();
     await thaw(entries);
     return { ...NO_PLAN, topics: this.#planned(entries) };
@@ -306,7 +325,7 @@ export class MirrorAdmin {
     begin: (entries: readonly MirroredTopic[], isAll: boolean) => Promise<api.MirrorPlan>,
   ): Promise<api.MirrorPlan> {
     const all = this.#topics(mirror.name, patterns);
-    checkRejoined(all);
+    checkRejoined(all, mirrorArguments(mirror.name, patterns));
     const entries = all.filter(({ phase }) => phase === 'mirroring');
     const begun = this.#planned(all.filter(({ phase }) => phase !== 'mirroring'));
     const isAll = patterns.length === 0;
@@ -330,7 +349,7 @@ export class MirrorAdmin {
   }
 
   async rejoin(caller: Caller, request: api.RejoinMirrorRequest): Promise<api.MirrorPlan> {
-    const { name, definition: given = NO_DEFINITION, execute } = request;
+    const { name, definition: given = NO_DEFINITION, execute, endDrill } = request;
     const { image, changes, random } = this.#deps;
     await this.#authorizeManagement(caller);
     checkMirrorSwitchAndRejoinSupported(image());
@@ -341,10 +360,12 @@ export class MirrorAdmin {
     const {
       plan: { transitions, ...plan },
       sourceClusterId,
-    } = await this.#plan(known ?? { name }, definition, planMirrorRejoin);
+    } = await this.#plan(known ?? { name }, definition, (...plans) =>
+      planMirrorRejoin(...plans, endDrill),
+    );
     if (!execute) return plan;
     checkNoMirrorPlanBlockers(plan);
-    const audit = ['rejoinMirror', audited(definition)] as const;
+    const audit = ['rejoinMirror', { ...audited(definition), endDrill }] as const;
     const update = {
       sourceClusterId,
       definition: encodeMirrorDefinition(definition),
@@ -373,11 +394,12 @@ export class MirrorAdmin {
     const mirror = await this.#authorizeAndGetMirror(caller, request.name);
     const all = this.#topics(mirror.name, request.topics);
     const entries = all.filter(isTopicStillMirrored);
+    const selection = mirrorArguments(mirror.name, request.topics);
     const { isPromotable, gone } = await this.#probe(mirror, entries);
     if (isPromotable && !request.force) {
       throw new ApiError(
         'POLICY_VIOLATION',
-        `the source of mirror "${mirror.name}" still answers: "relevo mirror promote" loses nothing, and --force fails over anyway`,
+        `the source of mirror "${mirror.name}" still answers: "relevo mirror promote ${selection}" loses nothing, and --force fails over anyway`,
       );
     }
     const { image } = this.#deps;
@@ -391,7 +413,7 @@ export class MirrorAdmin {
       );
     const keepsAll = request.asCopied || areStopped || !supportsTopicFreezeAndTruncate(image());
     if (request.asCopied) await this.#deps.stateImport.fenceWriters(all);
-    else checkRejoined(all);
+    else checkRejoined(all, selection);
     if (isPromotable && !keepsAll) await this.#untilFreshFailoverPoint(mirror);
     const topics = [
       ...entries,
@@ -519,9 +541,7 @@ export class MirrorAdmin {
       try {
         const { topics } = await retryWhileTransient(this.#deps, patience, look);
         return {
-          isPromotable: !entries.some((one) =>
-            unmirrorableTopicReason(topics.get(one.name), one.sourceTopicId),
-          ),
+          isPromotable: !entries.some((one) => unmirrorableTopicReason(topics.get(one.name), one)),
           gone: entries.filter(
             (one) => topics.get(one.name)?.error === 'UNKNOWN_TOPIC_OR_PARTITION',
           ),
@@ -586,10 +606,10 @@ function promotionOf(
   return { case: 'transition', value: { event: 'promote', topics, problem: '', closes } };
 }
 
-function checkRejoined(entries: readonly MirroredTopic[]): void {
+function checkRejoined(entries: readonly MirroredTopic[], selection: string): void {
   const { name } = entries.find(({ phase }) => phase === 'rejoining') ?? {};
   if (name === undefined) return;
-  const message = `topic "${name}" is still rejoining: wait, or keep it as it is with "relevo mirror failover --as-copied"`;
+  const message = `topic "${name}" is still rejoining: wait, or keep it as it is with "relevo mirror failover ${selection} --as-copied"`;
   throw new ApiError('POLICY_VIOLATION', message);
 }
 

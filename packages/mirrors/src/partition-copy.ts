@@ -303,6 +303,7 @@ export class MirrorPartitionCopier {
   async outOfRange(
     offset: number,
     source: { readonly start: number; readonly end: number; readonly maySkip: boolean },
+    skipAdvice: string,
   ): Promise<void> {
     if (this.position()?.offset !== offset) return;
     this.sawSourceEnd(source.end, this.#deps.clock.wallMs());
@@ -316,7 +317,7 @@ export class MirrorPartitionCopier {
     const { startOffset, skipped } = this.checkpoint;
     if (startOffset < 0) return this.#commit({ startOffset: source.start });
     const gap = new SourceGapError(
-      `the source has deleted offsets ${offset} to ${source.start - 1} before they were copied ("relevo mirror alter --follow-log-start" skips them)`,
+      `the source has deleted offsets ${offset} to ${source.start - 1} before they were copied (${skipAdvice})`,
     );
     if (!source.maySkip) throw gap;
     await this.#commit({

@@ -5,8 +5,10 @@ import {
   MIRROR_COPIED_TOPIC_SETTINGS,
   MIRROR_PINNED_TOPIC_SETTINGS,
 } from '@relevo/controller/mirrors/mirror-rules';
+import type { MirroredTopic } from '@relevo/controller/parts/mirrors';
 import { checkTopicSetting, describeTopicSettings } from '@relevo/controller/settings/topic-config';
 import { TOPIC_FROZEN_SETTING } from '@relevo/controller/topics/topic-state';
+import { mirrorArguments } from '@relevo/domain/mirror-hints';
 import { withRetryAdvice } from '@relevo/domain/transient-errors';
 import { SCHEMA_CONTEXT_SETTING, parseSchemaContextSetting } from '@relevo/domain/schema-contexts';
 import { DescribeConfigsApi } from '@relevo/kafka-protocol/gen/apis';
@@ -55,14 +57,15 @@ export const topicsSelectedByMirror = (
     .sort((a, b) => (a.name < b.name ? -1 : 1));
 
 /**
- * Says why a topic of the source cannot be copied, or returns undefined if it exists with this id.
+ * Says why a topic of the source cannot be copied, or returns undefined if it is still the one that the copy follows.
  */
 export function unmirrorableTopicReason(
   topic: SourceTopic | undefined,
-  id: string | undefined,
+  { mirror, name, sourceTopicId: id }: MirroredTopic,
 ): string | undefined {
+  const selection = mirrorArguments(mirror, [name]);
   if (topic === undefined || topic.error === 'UNKNOWN_TOPIC_OR_PARTITION')
-    return 'the source does not show the topic any more: keep the copy with "relevo mirror failover --topics", or delete it, though it may be the last copy';
+    return `the source does not show the topic any more: keep the copy with "relevo mirror failover ${selection}", or delete it, though it may be the last copy`;
   if (topic.error !== 'NONE')
     return withRetryAdvice(
       topic.error,
@@ -70,7 +73,7 @@ export function unmirrorableTopicReason(
     );
   if (topic.id === id) return undefined;
   if (topic.id !== ZERO_UUID && id !== ZERO_UUID) return TOPIC_RECREATED_REASON;
-  return 'the source has gained or lost topic ids, so this may be another topic: copy it again with "relevo mirror resync --topics"';
+  return `the source has gained or lost topic ids, so this may be another topic: copy it again with "relevo mirror resync ${selection}"`;
 }
 
 /**

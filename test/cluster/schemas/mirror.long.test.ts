@@ -261,7 +261,7 @@ test('a version that only the rejoined site has moves beside its saved records',
   const own = await here.schemas.register(avro(subject, 'Own'));
   const { id, version } = await there.schemas.register(avro(subject, 'Theirs'));
 
-  await here.mirrors.rejoin('old', {}, { execute: true });
+  await here.mirrors.rejoin('old', {}, { execute: true, endDrill: true });
   await eventually(() => here.schemas.get({ subject, version })).toMatchObject({ id });
   const saved = (await here.schemas.list()).find((one) => one.subject !== subject).subject;
   expect(saved).toMatch(/^stranded\..*\.shop\.orders-value$/);

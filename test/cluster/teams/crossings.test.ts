@@ -239,7 +239,7 @@ describe('derived data has the rights of its origin', () => {
     await mirrors.create('orders', east.asSource({ topics: ['b.orders'] }));
     await west.promote('orders');
     await west.write('b.orders', 'secret');
-    await mirrors.rejoin('orders', {}, { execute: true });
+    await mirrors.rejoin('orders', {}, { execute: true, endDrill: true });
     const [{ handover }] = (await mirrors.status('orders')).topics;
     for (const user of ['b', 's', 'stranded']) await west.addUser(user, { consume: `${user}*` });
     const answers = ['most', 's', 'b', 'all', 'stranded'].map((user) =>

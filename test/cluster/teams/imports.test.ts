@@ -333,7 +333,7 @@ test('a standby of the whole cluster gets wide rules and subjects unchanged, als
     expect(await rulesOf(standby, user)).toEqual(await rulesOf(old, user));
   await standby.work('admin', 'drill', 'gus.in', 'test', 'accept');
   await transact(standby, 'admin', 'drill', 'gus.in');
-  await standby.admin.mirrors.rejoin('all', {}, { execute: true });
+  await standby.admin.mirrors.rejoin('all', {}, { execute: true, endDrill: true });
   await old.admin.security.allow({ user: 'sam', ...wide });
   await old.register('Money', avro('Money', 'pounds'));
   await expect.poll(() => rulesOf(standby, 'sam'), SOON).toEqual(await rulesOf(old, 'sam'));

@@ -64,7 +64,7 @@ class History implements Teams {
     await this.#play(west, moved);
     if (this.pick([true, false])) {
       // What the teams have written at the standby becomes saved records.
-      await west.admin.mirrors.rejoin(this.b, {}, { execute: true });
+      await west.admin.mirrors.rejoin(this.b, {}, { execute: true, endDrill: true });
       const { actions, close } = await teamA(west, this);
       await this.#ask('kafka: read saved records', actions['kafka: read all']);
       await close();

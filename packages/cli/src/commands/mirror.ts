@@ -17,6 +17,7 @@ import {
 } from '../mirror/definition.ts';
 import type { MirrorDefinitionFlags } from '../mirror/definition.ts';
 import * as view from '../mirror/mirror-view.ts';
+import { runSwitch } from '../mirror/switching.ts';
 import { PROGRESS_LINE_INTERVAL_MS, progressReporter } from '../moves/following.ts';
 import type { CliOutput } from '../cli-output.ts';
 import { parseDurationOption } from '../quantity-options.ts';
@@ -92,7 +93,8 @@ export function mirrorCommand(host: ProcessHost): Command {
     add('rejoin', 'at an old site: follow the new one; only checks, unless --execute is given'),
   )
     .option('--execute', 'save the records that only this site has, remove them, and follow')
-    .addHelpText('after', PATTERNS)
+    .option('--end-drill', 'this site was promoted, but the applications stayed at the source')
+    .addHelpText('after', `${PATTERNS}\n${EXAMPLES}`)
     .action(commandAction(host, rejoin));
   add('pause', 'stop copying; the topics stay read-only').action(
     commandAction(host, toggle('pause')),
@@ -236,12 +238,14 @@ async function promote(
 }
 
 async function switchOver(
-  { connect, out }: CommandContext,
+  context: CommandContext,
   name: string,
   { topics = [], execute = false, cancel = false }: Options,
 ): Promise<void> {
+  const { connect, out } = context;
   const { mirrors } = (await connect()).admin;
-  const plan = await mirrors.switch(name, { topics, execute, cancel, onProgress: waiting(out) });
+  const options = { topics, execute, cancel, onProgress: waiting(out) };
+  const plan = await runSwitch(context, mirrors, name, options);
   if (!out.json) out.progressDone();
   const counted = formatCountWithNoun(plan.topics.length, 'topic');
   out.result({ name, ...plan, executed: execute && !cancel, cancelled: cancel }, (shown) =>
@@ -254,7 +258,7 @@ async function switchOver(
   hint(
     out,
     execute
-      ? 'now start the clients here, and run "relevo mirror rejoin --bootstrap OLD_SITE"'
+      ? 'now start the clients here, and let the old site follow this one: see "relevo mirror rejoin --help"'
       : 'nothing was changed; add --execute to switch',
   );
 }
@@ -275,6 +279,7 @@ async function rejoin(
   const execute = options['execute'] === true;
   const plan = await mirrors.rejoin(name, parts, {
     execute,
+    endDrill: options['endDrill'] === true,
     onProgress: waiting(out, 'mirroring'),
   });
   if (!out.json) out.progressDone();

@@ -1,7 +1,9 @@
-/** Checks the mirrors. Clients can use the cluster without them, so problems are only warnings. */
+/** Checks the mirrors. Clients can use the cluster without them, so problems of the copying are only warnings. */
 import { escapeControlCharacters } from '@relevo/base/printable';
+import { isUnfinishedSwitch } from '@relevo/domain/mirror-hints';
 import type { MirrorStatus } from '@relevo/rpc/gen/client/mirrors';
 import { formatCountWithNoun } from '../units.ts';
+import { diagnoseHandover } from './check-switches.ts';
 import type { DoctorClusterFacts } from './facts.ts';
 import { problemFinding, okFinding, type DoctorFinding } from './findings.ts';
 
@@ -15,8 +17,10 @@ export function diagnoseMirrors({ given }: DoctorClusterFacts): DoctorFinding[] 
   ];
 }
 
-function judgeMirror({ name, state, lag, problems, topics }: MirrorStatus): DoctorFinding[] {
-  const findings: DoctorFinding[] = [];
+function judgeMirror(mirror: MirrorStatus): DoctorFinding[] {
+  const { name, state, lag, topics } = mirror;
+  const problems = mirror.problems.filter((problem) => !isUnfinishedSwitch(problem));
+  const findings = diagnoseHandover(mirror);
   const warn = ([first, ...more]: readonly string[], change: string): void => {
     if (first === undefined) return;
     const found = escapeControlCharacters(

@@ -29,6 +29,7 @@ import {
   diagnoseBootstrapAddresses,
   diagnoseAddressMismatches,
 } from './check-addresses.ts';
+import { diagnoseFrozenTopics } from './check-switches.ts';
 import { diagnoseZones } from './check-zones.ts';
 
 export const runDoctorChecks = (facts: DoctorClusterFacts): readonly DoctorFinding[] => [
@@ -52,6 +53,7 @@ export const runDoctorChecks = (facts: DoctorClusterFacts): readonly DoctorFindi
   ...diagnoseAbandoned(facts),
   ...diagnoseArchive(facts),
   ...diagnoseMirrors(facts),
+  ...diagnoseFrozenTopics(facts),
   ...diagnoseListeners(facts),
   ...diagnoseClusterSecret(facts),
   ...diagnoseCertificates(facts),

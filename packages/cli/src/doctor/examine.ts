@@ -140,7 +140,7 @@ class FactCollector {
         ? await this.#ask(
             channel,
             MirrorsService.describeMirrors,
-            { name: '' },
+            { name: '', asksSource: true },
             2 * DOCTOR_RPC_TIMEOUT_MS,
           )
         : {};
@@ -158,6 +158,7 @@ class FactCollector {
         readers: await this.#readers,
         archive,
         mirrors: mirrors.answer?.mirrors,
+        frozenTopics: mirrors.answer?.frozenTopics,
         mirrorsFailure:
           mirrors.error?.status === 'UNIMPLEMENTED' ? undefined : mirrors.error?.message,
         zones,

@@ -132,6 +132,8 @@ export interface BootstrapBrokerClusterReport {
     | undefined;
   readonly mirrors?: readonly MirrorStatus[] | undefined;
   readonly mirrorsFailure?: string | undefined;
+  /** The topics that have `topic.frozen=true`. */
+  readonly frozenTopics?: readonly string[] | undefined;
   /** Whether ACLs let each share group write to its dead-letter topic. Undefined without ACLs or on old brokers. */
   readonly deadLetterRights?: readonly DeadLetterRight[] | undefined;
   /** Input for the checks of availability zones (racks). Undefined if those checks are skipped. */

@@ -8,6 +8,7 @@ import { sleep } from '@relevo/base/sleep';
 import { topicsOfMirror } from '@relevo/controller/parts/mirrors';
 import type { MirroredTopic } from '@relevo/controller/parts/mirrors';
 import { TOPIC_FROZEN_SETTING } from '@relevo/controller/topics/topic-state';
+import { isUnfinishedSwitch } from '@relevo/domain/mirror-hints';
 import { errorMessageWithRetryAdvice, withRetryAdvice } from '@relevo/domain/transient-errors';
 import { IncrementalAlterConfigsApi } from '@relevo/kafka-protocol/gen/apis';
 import type { MirrorPlan } from '@relevo/rpc/gen/client/mirrors';
@@ -53,7 +54,7 @@ export async function planSwitchover(
       topics: [],
       groups: [],
       warnings: [],
-      blockers: [`${NEEDS_RELEVO_SOURCE_MESSAGE}: use "relevo mirror promote"`],
+      blockers: [`${NEEDS_RELEVO_SOURCE_MESSAGE}: use "relevo mirror promote ${link.name}"`],
     };
   const names = new Set(entries.map(({ name }) => name));
   const warnings = [
@@ -67,7 +68,7 @@ export async function planSwitchover(
   const blockers = entries.flatMap((entry) => {
     let why =
       mirroringHaltReason(deps.image(), link, entry) ??
-      unmirrorableTopicReason(metadata.topics.get(entry.name), entry.sourceTopicId);
+      unmirrorableTopicReason(metadata.topics.get(entry.name), entry);
     if (described.get(entry.name)?.isMirrored === true) why ??= 'the source itself only mirrors it';
     return why === undefined ? [] : `topic "${entry.name}": ${why}`;
   });
@@ -119,7 +120,9 @@ export async function planSwitchover(
         behind,
       ),
     );
-    const reported = reports.flatMap((report) => [...report.problems, ...report.warnings]);
+    const reported = reports
+      .flatMap((report) => [...report.problems, ...report.warnings])
+      .filter((text) => !isUnfinishedSwitch(text));
     if (isAll) reported.push(...deletedCopyPromotionWarnings(deps, link, metadata));
     return { topics, groups, blockers, warnings: [...new Set([...warnings, ...reported])] };
   }

@@ -28,6 +28,8 @@ import {
   planPartitionRejoin,
   mirrorRejoinWarnings,
 } from './partition-rejoin-plan.ts';
+import { wrongSiteBlockers } from './rejoin-direction.ts';
+import type { RejoinPair } from './rejoin-direction.ts';
 import { safeTruncationOffsets } from './rewind-offsets.ts';
 import { strandedRecordBackupTopicName } from './stranded-records.ts';
 
@@ -43,6 +45,7 @@ export async function planMirrorRejoin(
   deps: MirrorPlansDeps,
   link: MirrorLink,
   metadata: SourceMetadata,
+  endDrill: boolean,
 ): Promise<MirrorRejoinPlan> {
   const image = deps.image();
   const selected = topicsSelectedByMirror(link, metadata);
@@ -88,6 +91,7 @@ export async function planMirrorRejoin(
   const sourceEnds = await fetchSourceOffsets(link.source, selected, 'latest');
   const slots = new Semaphore(TOPICS_AT_ONCE);
   const forecasts: Promise<Forecast>[] = [];
+  const pairs: RejoinPair[] = [];
   for (const topic of own) {
     const { id: topicId, name } = topic;
     const [successor, ends = []] = [described.get(name), sourceEnds.get(name)];
@@ -98,10 +102,7 @@ export async function planMirrorRejoin(
       continue;
     }
     forecasts.push(slots.run(() => forecast(deps, link, topic, cut, ends)));
-    if (topicTimelineOf(topic).ancestors.some(({ id }) => id === successor.timeline?.id))
-      warnings.push(
-        `topic "${name}" was promoted HERE, and goes back to its old source: unless you are ending a drill, run this command at the other site`,
-      );
+    pairs.push([topic, successor]);
     const savedTopic = strandedRecordBackupTopicName({ name, topicId }, deps);
     transitions.push({
       topicId,
@@ -110,6 +111,7 @@ export async function planMirrorRejoin(
       cut: { ...cut, savedTopic },
     });
   }
+  blockers.push(...wrongSiteBlockers(image, pairs, endDrill));
   for (const one of await Promise.all(forecasts)) {
     topics.push(...one.topics);
     warnings.push(...one.warnings);

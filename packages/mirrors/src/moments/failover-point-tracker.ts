@@ -10,6 +10,7 @@
  * Every selected topic must be copied up to a moment, even a stopped or new one, or a failover could
  * keep half a transaction. Topics that are no longer selected are not waited for.
  */
+import { shellOption } from '@relevo/base/shell-words';
 import { errorMessageOf } from '@relevo/base/errors';
 import { Semaphore } from '@relevo/base/semaphore';
 import { supportsTopicFreezeAndTruncate } from '@relevo/controller/cluster/features';
@@ -218,7 +219,7 @@ export class FailoverPointTracker {
           !hasReached(entry, topic, moment, progress)
         );
       });
-      if (behind.length > 0) this.#blocker = heldBy(behind);
+      if (behind.length > 0) this.#blocker = heldBy(this.#link, behind);
       return behind.length === 0;
     };
     const passed = this.#pending.splice(
@@ -293,9 +294,15 @@ export class FailoverPointTracker {
   }
 }
 
-const heldBy = (topics: readonly TopicAtFailoverPoint[]): string =>
-  `the copy of ${abridgedList(topics.map(({ name }) => `"${name}"`)).join(', ')} is missing, stopped or behind; ` +
-  'let it catch up, or leave it out with "relevo mirror alter --exclude"';
+function heldBy(link: MirrorLink, topics: readonly TopicAtFailoverPoint[]): string {
+  const names = topics.map(({ name }) => name);
+  // The option replaces the stored list, so the advice repeats that.
+  const excluded = [...link.options.excludedTopics, ...names].join();
+  return (
+    `the copy of ${abridgedList(names.map((name) => `"${name}"`)).join(', ')} is missing, stopped or behind; ` +
+    `let it catch up, or leave it out with "relevo mirror alter ${link.name} ${shellOption('exclude', excluded)}"`
+  );
+}
 
 function partOf(
   { topics }: FailoverPoint,

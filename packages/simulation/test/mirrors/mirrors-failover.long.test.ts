@@ -31,7 +31,7 @@ async function failWithLaggingOutput(stage, options = {}) {
   await world.sleep(40_000);
   const { moment, problems, warnings } = await mirrors.status('old');
   expect(moment.isExact ? problems : warnings).toContainEqual(
-    expect.stringMatching(/no recent moment.*"out"/),
+    expect.stringMatching(/no recent moment.*"out".*"relevo mirror alter old --exclude out"/),
   );
   expect(stage.metric('moment_age_seconds')).toBeGreaterThan(40);
   stage.separate();
@@ -165,7 +165,7 @@ test('a switch that was left halfway is named, and can be cancelled', () =>
     await source.write('t', 0, 1);
     await source.admin.alterTopicConfig({ topic: 't', set: { 'topic.frozen': true } });
     await world.sleep(3000);
-    expect((await mirrors.status('old')).warnings).toEqual([expect.stringContaining('--cancel')]);
+    expect((await mirrors.status('old')).problems).toEqual([expect.stringContaining('--cancel')]);
     await mirrors.switch('old', { cancel: true });
     await source.write('t', 1, 2);
     expect(await source.read('t')).toEqual([0, 1]);
@@ -227,7 +227,7 @@ test('after a drill, the copy follows its source again', () =>
     expect(await target.read('t')).toEqual(numbers(0, 10));
     await target.write('t', 100, 120);
     await source.write('t', 10, 15);
-    await mirrors.rejoin('old', {}, { execute: true });
+    await mirrors.rejoin('old', {}, { execute: true, endDrill: true });
     await stage.untilCopied('t');
     await stage.untilMoment();
     expect(await target.read('t')).toEqual(numbers(0, 15));

@@ -4,6 +4,7 @@ import { numbers } from '../stages/archive-stage.ts';
 import { mirrored, MirrorStage, startCluster } from '../stages/mirrors-stage.ts';
 
 const EXECUTE = { execute: true };
+const END_DRILL = { execute: true, endDrill: true };
 const WITH_STORE = { 'archive.store': 'file:///store' };
 const WITH_ACLS = { 'acl.mode': 'enforce', 'super.users': 'User:ANONYMOUS' };
 
@@ -104,7 +105,7 @@ test('a topic that a drill has deleted is copied again', () =>
   following(async (stage) => {
     await stage.mirrors.failover('old', { force: true });
     await stage.target.admin.deleteTopic('a');
-    const { topics } = await stage.mirrors.rejoin('old', {}, EXECUTE);
+    const { topics } = await stage.mirrors.rejoin('old', {}, END_DRILL);
     await expectSwitch(stage, numbers(0, 10));
     expect(topics).toContainEqual({ name: 'a', partitions: 1, lag: 10 });
   }));
@@ -225,7 +226,7 @@ test.each([
     await commit(stage.source, 'a', 7);
     const values = await stage.source.read('a');
     join();
-    await expectSwitch(await back.rejoin(), values);
+    await expectSwitch(await back.rejoin({}, phase === 'rejoining'), values);
   }),
 );
 
@@ -261,7 +262,7 @@ test('the end of a chain follows the timeline through a drill in the middle', ()
     const third = await thirdSite(stage.target);
     await stage.mirrors.failover('old', { force: true });
     await third.untilMoment();
-    await stage.mirrors.rejoin('old', {}, EXECUTE);
+    await stage.mirrors.rejoin('old', {}, END_DRILL);
     await stage.source.write('a', 100, 110);
     await third.untilMoment();
     expect(await third.target.read('a')).toEqual(SURVIVORS);
@@ -272,7 +273,7 @@ test('a drill does not empty the compacted topics of the standby site', () =>
   following(
     async (stage) => {
       await stage.mirrors.failover('old', { force: true });
-      const rejoined = stage.mirrors.rejoin('old', {}, EXECUTE);
+      const rejoined = stage.mirrors.rejoin('old', {}, END_DRILL);
       await untilPhase(stage.target, 'mirroring');
       stage.separate();
       await rejoined;
@@ -321,6 +322,8 @@ test('an old site rejoins from its backup', () =>
       await failOver(stage);
       const fresh = await restored(stage.source, point);
       await fresh.write('a', 50, 60);
+      const wrongWay = new MirrorStage(fresh, stage.target).definition();
+      await expect(stage.mirrors.rejoin('old', wrongWay, EXECUTE)).rejects.toThrow('--end-drill');
       await expectSwitch(
         await new MirrorStage(fresh, stage.target).rejoin(),
         SURVIVORS.toSpliced(10, 0, ...numbers(20, 25)),
@@ -434,7 +437,7 @@ test('a rejoin with an existing mirror cuts nothing if it may not read', () =>
       });
       source.settings['super.users'] = 'User:root';
       await reconfigure(source);
-      await expect(mirrors.rejoin('old', {}, EXECUTE)).rejects.toThrow(/Read/);
+      await expect(mirrors.rejoin('old', {}, END_DRILL)).rejects.toThrow(/Read/);
     },
     { source: WITH_ACLS, options: { excludedGroups: ['*'] } },
   ));

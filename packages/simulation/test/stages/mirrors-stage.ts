@@ -105,9 +105,9 @@ export class MirrorStage {
   }
 
   /** Makes the source follow the target. Returns the stage for that direction. */
-  async rejoin(options: object = {}) {
+  async rejoin(options: object = {}, endDrill = false) {
     const back = new MirrorStage(this.target, this.source);
-    await back.mirrors.rejoin('old', back.definition(options), { execute: true });
+    await back.mirrors.rejoin('old', back.definition(options), { execute: true, endDrill });
     return back;
   }
 

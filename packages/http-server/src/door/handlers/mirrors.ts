@@ -1,6 +1,7 @@
 import { defined } from '@relevo/base/assert';
 import type { MIRROR_ROUTES } from '@relevo/http-api/routes/mirrors';
 import type { MirrorStatus } from '@relevo/rpc/gen/client/mirrors';
+import type { Caller } from '@relevo/services/core/caller';
 import type { RouteHandlers, HttpApiServerDeps } from '../call.ts';
 
 export function mirrorHttpRouteHandlers({
@@ -10,11 +11,13 @@ export function mirrorHttpRouteHandlers({
     ...status,
     bootstrap: definition?.source?.bootstrap ?? [],
   });
+  const describe = async (caller: Caller, name: string): Promise<readonly MirrorStatus[]> =>
+    (await mirrors.describe(caller, { name, asksSource: false })).mirrors;
   return {
     listMirrors: async (_, { caller }) => ({
-      mirrors: (await mirrors.describe(caller, { name: '' })).mirrors.map(shown),
+      mirrors: (await describe(caller, '')).map(shown),
     }),
     describeMirror: async ({ mirror: name }, { caller }) =>
-      shown(defined((await mirrors.describe(caller, { name })).mirrors[0], 'the named mirror')),
+      shown(defined((await describe(caller, name))[0], 'the named mirror')),
   };
 }

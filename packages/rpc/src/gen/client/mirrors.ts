@@ -1005,6 +1005,10 @@ function readMirrorTopicNames(decoder: Decoder, end: number): MirrorTopicNames {
 export interface DescribeMirrorsRequest {
   /** Empty: all mirrors, without their partitions. */
   readonly name: string;
+  /**
+   * Waits up to 1.5 s for each source to tell whether a switch is unfinished. Otherwise that is some seconds old.
+   */
+  readonly asksSource: boolean;
 }
 
 /** Creates a DescribeMirrorsRequest. Missing fields get proto3's default. */
@@ -1012,6 +1016,7 @@ export const describeMirrorsRequest = (
   init: Partial<DescribeMirrorsRequest> = {},
 ): DescribeMirrorsRequest => ({
   name: init.name ?? '',
+  asksSource: init.asksSource ?? false,
 });
 
 export const DescribeMirrorsRequestCodec: MessageCodec<DescribeMirrorsRequest> = messageCodec(
@@ -1023,6 +1028,7 @@ export const DescribeMirrorsRequestCodec: MessageCodec<DescribeMirrorsRequest> =
 function sizeDescribeMirrorsRequest(message: DescribeMirrorsRequest, encoder: Encoder): number {
   let size = 0;
   if (message.name !== '') size += 1 + encoder.stringSize(message.name);
+  if (message.asksSource) size += 1 + 1;
   return size;
 }
 
@@ -1031,26 +1037,38 @@ function writeDescribeMirrorsRequest(message: DescribeMirrorsRequest, encoder: E
     encoder.byte(10);
     encoder.string(message.name);
   }
+  if (message.asksSource) {
+    encoder.byte(16);
+    encoder.bool(message.asksSource);
+  }
 }
 
 function readDescribeMirrorsRequest(decoder: Decoder, end: number): DescribeMirrorsRequest {
   let name: string = '';
+  let asksSource: boolean = false;
   while (decoder.at < end) {
     const tag = decoder.uint32();
     switch (tag) {
       case 10:
         name = decoder.string();
         break;
+      case 16:
+        asksSource = decoder.bool();
+        break;
       default:
         decoder.skip(tag);
     }
   }
   decoder.close(end);
-  return { name };
+  return { name, asksSource };
 }
 
 export interface DescribeMirrorsResponse {
   readonly mirrors: readonly MirrorStatus[];
+  /**
+   * Only with `asks_source`: this cluster's own topics that have topic.frozen=true, as at the source of a switch.
+   */
+  readonly frozenTopics: readonly string[];
 }
 
 /** Creates a DescribeMirrorsResponse. Missing fields get proto3's default. */
@@ -1058,6 +1076,7 @@ export const describeMirrorsResponse = (
   init: Partial<DescribeMirrorsResponse> = {},
 ): DescribeMirrorsResponse => ({
   mirrors: init.mirrors ?? [],
+  frozenTopics: init.frozenTopics ?? [],
 });
 
 export const DescribeMirrorsResponseCodec: MessageCodec<DescribeMirrorsResponse> = messageCodec(
@@ -1070,6 +1089,7 @@ function sizeDescribeMirrorsResponse(message: DescribeMirrorsResponse, encoder: 
   let size = 0;
   for (const item of message.mirrors)
     size += 1 + encoder.close(encoder.open(), sizeMirrorStatus(item, encoder));
+  for (const item of message.frozenTopics) size += 1 + encoder.stringSize(item);
   return size;
 }
 
@@ -1079,22 +1099,30 @@ function writeDescribeMirrorsResponse(message: DescribeMirrorsResponse, encoder:
     encoder.nested();
     writeMirrorStatus(item, encoder);
   }
+  for (const item of message.frozenTopics) {
+    encoder.byte(18);
+    encoder.string(item);
+  }
 }
 
 function readDescribeMirrorsResponse(decoder: Decoder, end: number): DescribeMirrorsResponse {
   const mirrors: MirrorStatus[] = [];
+  const frozenTopics: string[] = [];
   while (decoder.at < end) {
     const tag = decoder.uint32();
     switch (tag) {
       case 10:
         mirrors.push(readMirrorStatus(decoder, decoder.end()));
         break;
+      case 18:
+        frozenTopics.push(decoder.string());
+        break;
       default:
         decoder.skip(tag);
     }
   }
   decoder.close(end);
-  return { mirrors };
+  return { mirrors, frozenTopics };
 }
 
 export interface MirrorStatus {
@@ -1984,7 +2012,9 @@ export interface SwitchMirrorRequest {
   /** As in PromoteMirrorRequest. */
   readonly topics: readonly string[];
   readonly execute: boolean;
-  /** Ends a switch that has not finished, and thaws its topics at the source. */
+  /**
+   * Ends a switch that has not finished, and thaws its topics at the source. Refused if they are all promoted.
+   */
   readonly cancel: boolean;
 }
 
@@ -2065,6 +2095,10 @@ export interface RejoinMirrorRequest {
   /** A new mirror needs it. For an existing one, it is as in AlterMirrorRequest. */
   readonly definition: MirrorDefinition | undefined;
   readonly execute: boolean;
+  /**
+   * The topics were promoted here, but the applications have stayed at the source. Without it, such topics are blockers.
+   */
+  readonly endDrill: boolean;
 }
 
 /** Creates a RejoinMirrorRequest. Missing fields get proto3's default. */
@@ -2074,6 +2108,7 @@ export const rejoinMirrorRequest = (
   name: init.name ?? '',
   definition: init.definition,
   execute: init.execute ?? false,
+  endDrill: init.endDrill ?? false,
 });
 
 export const RejoinMirrorRequestCodec: MessageCodec<RejoinMirrorRequest> = messageCodec(
@@ -2088,6 +2123,7 @@ function sizeRejoinMirrorRequest(message: RejoinMirrorRequest, encoder: Encoder)
   if (message.definition !== undefined)
     size += 1 + encoder.close(encoder.open(), sizeMirrorDefinition(message.definition, encoder));
   if (message.execute) size += 1 + 1;
+  if (message.endDrill) size += 1 + 1;
   return size;
 }
 
@@ -2105,12 +2141,17 @@ function writeRejoinMirrorRequest(message: RejoinMirrorRequest, encoder: Encoder
     encoder.byte(24);
     encoder.bool(message.execute);
   }
+  if (message.endDrill) {
+    encoder.byte(32);
+    encoder.bool(message.endDrill);
+  }
 }
 
 function readRejoinMirrorRequest(decoder: Decoder, end: number): RejoinMirrorRequest {
   let name: string = '';
   let definition: MirrorDefinition | undefined = undefined;
   let execute: boolean = false;
+  let endDrill: boolean = false;
   while (decoder.at < end) {
     const tag = decoder.uint32();
     switch (tag) {
@@ -2123,12 +2164,15 @@ function readRejoinMirrorRequest(decoder: Decoder, end: number): RejoinMirrorReq
       case 24:
         execute = decoder.bool();
         break;
+      case 32:
+        endDrill = decoder.bool();
+        break;
       default:
         decoder.skip(tag);
     }
   }
   decoder.close(end);
-  return { name, definition, execute };
+  return { name, definition, execute, endDrill };
 }
 
 export interface VerifyMirrorRequest {

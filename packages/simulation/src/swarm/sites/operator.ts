@@ -4,6 +4,7 @@
  * consistent failover point is guaranteed, and otherwise waits for the site.
  */
 import { defined } from '@relevo/base/assert';
+import { topicTimelineOf } from '@relevo/controller/metadata/topic-image';
 import type { MirroredTopic } from '@relevo/controller/parts/mirrors';
 import type { FailoverMoment } from '@relevo/rpc/gen/client/mirrors';
 import { assertInSimulation, failOnAnomalies } from '../../cluster/run.ts';
@@ -199,6 +200,18 @@ export class SiteFailoverOperator {
     );
   }
 
+  /**
+   * Whether a rejoin needs `endDrill`, because the active site has not taken over from the standby
+   * site. That is so after a drill, and after a failover that has ended a rejoin halfway.
+   */
+  #endsDrill(): boolean {
+    const [own, theirs] = [this.#standby, this.#active].map(({ cluster }) => {
+      const orders = cluster.image.topicsByName.get(ORDERS_TOPIC);
+      return orders && topicTimelineOf(orders);
+    });
+    return theirs?.ancestors.some(({ id }) => id === own?.id) !== true;
+  }
+
   #create(signal?: AbortSignal): Promise<unknown> {
     return this.#command(
       'create',
@@ -229,7 +242,8 @@ export class SiteFailoverOperator {
     const options = { ...limit, execute: true, ...(signal && { signal }) };
     return this.#command(
       'rejoin',
-      (mirrors) => mirrors.rejoin(MIRROR, this.#definition(), options),
+      (mirrors) =>
+        mirrors.rejoin(MIRROR, this.#definition(), { ...options, endDrill: this.#endsDrill() }),
       signal,
     );
   }
