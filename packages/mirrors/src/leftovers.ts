@@ -148,7 +148,7 @@ export async function groupsStillReadingSource(
     if (repeats > 0)
       stranded.push(
         `group "${group}" is ${formatOffsetCount(repeats)} further in promoted topics at the source, and repeats those records here: ` +
-          'stop its consumers there, and use "relevo group reset-offsets" here',
+          'stop its consumers there, and move its offsets here: see "relevo group reset-offsets --help"',
       );
     // Warn about members left at the source only if all the group's offsets are in promoted topics.
     // Otherwise those members may be reading just the other topics.

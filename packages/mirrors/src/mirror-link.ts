@@ -80,7 +80,7 @@ export function checkMirrorDefinition(definition: MirrorDefinition): void {
   };
   check(
     !source.isRedacted && registry?.isRedacted !== true,
-    'the credentials are missing, as after a restore: give them with "relevo mirror alter --command-config"',
+    'the credentials are missing, as after a restore: give them again with --command-config; see "relevo mirror alter --help"',
   );
   checkMirrorSourceSettings(source);
   check(topics.length > 0, 'name the topics to mirror, or use "*" for all');

@@ -364,7 +364,7 @@ function topicRecords(
       throw new ApiError(
         'INVALID_REPLICATION_FACTOR',
         `"${name}" would be restored to ${describeRackShortage(replicas, racks)}: start brokers with more values of broker.rack` +
-          ', or lower that setting with "relevo config set"',
+          ', or lower that setting',
       );
     }
     const created = newPartitionCreationRecord(image, {

@@ -292,8 +292,8 @@ function removal(
     if (!named.has(topicId) || !isTopicStillMirrored(entry)) {
       throw new ApiError(
         'POLICY_VIOLATION',
-        `topic "${name}" of mirror "${mirror.name}" is not promoted: keep it with "relevo mirror promote" or ` +
-          '"relevo mirror failover", or delete it with --delete-topics',
+        `topic "${name}" of mirror "${mirror.name}" is not promoted: keep it with "relevo mirror promote ${mirror.name}" or ` +
+          `"relevo mirror failover ${mirror.name}", or delete it with --delete-topics`,
       );
     }
     const hiding = hideAtMs !== undefined && { hideAtMs };

@@ -7,7 +7,7 @@
 import { ApiError } from '@relevo/base/errors';
 import { Semaphore } from '@relevo/base/semaphore';
 import { NO_MIRROR_DIVERGENCE_POINT } from '@relevo/controller/mirrors/mirror-moments';
-import { topicsOfMirror } from '@relevo/controller/parts/mirrors';
+import { awaitsMirrorTruncation, topicsOfMirror } from '@relevo/controller/parts/mirrors';
 import type {
   MirrorDivergencePoint,
   MirroredTopic,
@@ -15,6 +15,7 @@ import type {
   MirrorPhase,
 } from '@relevo/controller/parts/mirrors';
 import type { LiveTopic } from '@relevo/controller/metadata/topic-image';
+import { shortMirrorArguments } from '@relevo/domain/mirror-hints';
 import { errorMessageWithRetryAdvice } from '@relevo/domain/transient-errors';
 import { topicEnds } from '@relevo/rpc/gen/cluster/controller-admin';
 import type { PartitionProgress } from '@relevo/rpc/gen/cluster/mirror-peers';
@@ -74,8 +75,13 @@ export class MirroredTopicTruncator {
       await this.#finish(mirror, 'rejoining');
       [this.problems, this.#dueMs] = [[], 0];
     } catch (error) {
+      const open = topicsOfMirror(this.#deps.image(), mirror.name).filter(
+        ({ phase }) => phase !== 'promoted',
+      );
+      const stuck = open.filter(awaitsMirrorTruncation).map(({ name }) => name);
+      const selection = shortMirrorArguments(mirror.name, stuck, open);
       this.problems = [
-        `the logs cannot be rewound yet: ${errorMessageWithRetryAdvice(error)}; "relevo mirror failover --as-copied" makes them writable as they are`,
+        `the logs cannot be rewound yet: ${errorMessageWithRetryAdvice(error)}; "relevo mirror failover ${selection} --as-copied" makes them writable as they are`,
       ];
       this.#dueMs = clock.monotonicMs() + RETRY_MS;
     }

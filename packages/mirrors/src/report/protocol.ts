@@ -15,7 +15,7 @@ import type { SourceTopic } from '../source/source.ts';
 
 export async function checkMirrorSourceApiVersions(
   image: ClusterImage,
-  { source }: MirrorLink,
+  { name, source }: MirrorLink,
   topics: readonly SourceTopic[],
 ): Promise<MirrorValidationFindings> {
   const { apiKeys } = await source.call('any', ApiVersionsApi, () => apiVersionsRequest(), 0);
@@ -27,7 +27,7 @@ export async function checkMirrorSourceApiVersions(
     );
   if (!checksEpochs)
     warnings.push(
-      'the source reports no diverging epoch (Fetch 12): a log that is rewritten there is noticed only by its records, so run "relevo mirror verify" before the promotion',
+      `the source reports no diverging epoch (Fetch 12): a log that is rewritten there is noticed only by its records, so run "relevo mirror verify ${name}" before the promotion`,
     );
   const suitsOldNodes =
     checksEpochs &&

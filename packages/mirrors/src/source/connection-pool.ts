@@ -150,7 +150,7 @@ export class SourceConnectionPool {
   async #open(connection: SourceConnection): Promise<void> {
     const { isRedacted, tls, mechanism } = this.#settings;
     if (isRedacted) {
-      const advice = 'give them with `relevo mirror alter NAME --from … --command-config FILE`';
+      const advice = 'give them again with --command-config; see "relevo mirror alter --help"';
       throw connection.error(
         `needs credentials, and the mirror was restored without them; ${advice}`,
       );

@@ -13,7 +13,7 @@ import { errorMessageOf } from '@relevo/base/errors';
 import { NO_BROKER, uuid } from '@relevo/base/ids';
 import { liveOrSoftDeletedPartitionOf } from '@relevo/controller/metadata/partition-image';
 import { hasRemoteOnlyRecords, archivePointerOf } from '@relevo/controller/parts/archive';
-import { topicLabelOf } from '@relevo/controller/metadata/topic-image';
+import { isLiveTopic, topicLabelOf } from '@relevo/controller/metadata/topic-image';
 import { ArchiveBrokerService } from '@relevo/rpc/gen/cluster/archive';
 import type { DamagedSpan, Extent } from '@relevo/rpc/gen/cluster/archive-objects';
 import type { ArchiveDeps } from './archive-deps.ts';
@@ -47,10 +47,12 @@ export class ArchiveDamagedRangeTracker {
       const stored = storedTopics.get(uuid(span.topicId));
       const topic = stored ? topicLabelOf(stored) : span.topicId;
       if (!isLost) return `${topic}-${partition} is being repaired from the disks: ${problem}`;
-      return (
-        `offsets ${startOffset} to ${endOffset - 1} of ${topic}-${partition} have no intact copy: ${problem}. To give up these ` +
-        `and all earlier records: relevo topic delete-records ${topic} --partition ${partition} --before ${endOffset}`
-      );
+      const lost = `offsets ${startOffset} to ${endOffset - 1} of ${topic}-${partition} have no intact copy: ${problem}`;
+      if (!stored || !isLiveTopic(stored)) return `${lost}. To give them up, purge the topic`;
+      const command = topic.startsWith('-')
+        ? `relevo topic delete-records --partition ${partition} --before ${endOffset} -- ${topic}`
+        : `relevo topic delete-records ${topic} --partition ${partition} --before ${endOffset}`;
+      return `${lost}. To give up these and all earlier records: ${command}`;
     });
   }
 

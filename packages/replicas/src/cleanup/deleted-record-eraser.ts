@@ -331,8 +331,11 @@ export class DeletedRecordEraser implements ReplicaBackgroundWork {
     this.#deps.cleaner.demand(log, upTo, this.deadlineMs / TASKS_PER_DEADLINE);
     if (log.transactions.lastStableOffset(highWatermark) < Math.min(upTo, highWatermark))
       return { why: 'an open transaction stops compaction: commit or abort it' };
+    const { mirror } = this.#deps.image().mirroredTopics.get(partition.topicId) ?? {};
     if (partition.rewindFloor < upTo)
-      return { why: 'compaction waits at the moment of its mirror: see "relevo mirror status"' };
+      return {
+        why: `compaction waits at the moment of its mirror: see "relevo mirror status ${mirror}"`,
+      };
     if (minCompactionLagMs === 0) return BEHIND;
     return { why: `min.compaction.lag.ms (${minCompactionLagMs}) delays compaction: lower it` };
   }

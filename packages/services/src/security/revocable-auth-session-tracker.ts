@@ -114,7 +114,7 @@ export class RevocableAuthSessionTracker {
   checkServesClients(code: ErrorCode = 'LEADER_NOT_AVAILABLE'): void {
     if (this.#deps.awaitsRestore?.() !== true) return;
     const message = this.#deps.freshness.isInformed
-      ? 'this cluster waits for its restore (backup.restore.wait), so its topics and users are not back yet: try again after "relevo backup restore"'
+      ? 'this cluster waits for its restore (backup.restore.wait), so its topics and users are not back yet: try again after the restore'
       : 'this node is starting: try again shortly';
     throw new ApiError(code, message);
   }

@@ -22,8 +22,8 @@ const known = (lag: number): number | undefined => (lag < 0 ? undefined : lag);
 export function Mirrors(): VNode {
   const none = (
     <EmptyState title="No mirrors yet">
-      <CommandSnippet>relevo mirror create</CommandSnippet> copies topics from Kafka or Relevo, with
-      their offsets.
+      A mirror copies topics from Kafka or Relevo, with their offsets. See{' '}
+      <CommandSnippet>relevo mirror create --help</CommandSnippet>.
     </EmptyState>
   );
   return (
