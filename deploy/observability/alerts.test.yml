@@ -1141,6 +1141,24 @@ tests:
         eval_time: 22m
         exp_samples: [{ labels: '{}', value: 0 }]
 
+  - name: RelevoBackupFolderDisputed, also through a change of the controller
+    interval: 1m
+    input_series:
+      - series: 'relevo_backup_folder_disputed{job="relevo", instance="a"}'
+        values: '0x4 1x4 stale'
+      - series: 'relevo_backup_folder_disputed{job="relevo", instance="b"}'
+        values: '_x11 1x3 0x5'
+    promql_expr_test:
+      - expr: count(ALERTS{alertname="RelevoBackupFolderDisputed", alertstate="firing"}) or vector(0)
+        eval_time: 4m
+        exp_samples: [{ labels: '{}', value: 0 }]
+      - expr: count(ALERTS{alertname="RelevoBackupFolderDisputed", alertstate="firing"}) or vector(0)
+        eval_time: 10m
+        exp_samples: [{ labels: '{}', value: 1 }]
+      - expr: count(ALERTS{alertname="RelevoBackupFolderDisputed", alertstate="firing"}) or vector(0)
+        eval_time: 19m
+        exp_samples: [{ labels: '{}', value: 0 }]
+
   - name: RelevoExpiryPaused, once for all nodes
     interval: 1m
     input_series:

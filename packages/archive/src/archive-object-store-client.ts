@@ -1,4 +1,8 @@
-/** A node's access to the object store: it counts the requests, and checks all that it reads. */
+/**
+ * A node's access to the object store: it counts the requests, and checks all that it reads. Any
+ * client can add objects, but only one with a guard can delete, overwrite or mark (invariant B4).
+ */
+import { defined } from '@relevo/base/assert';
 import { ApiError } from '@relevo/base/errors';
 import { StoreError } from '@relevo/base/object-store';
 import type { ByteRange, ObjectStore, StoredObject } from '@relevo/base/object-store';
@@ -44,13 +48,18 @@ export class ArchiveObjectStoreClient {
   /** Where the object store is; empty if this node has none. */
   readonly location: string;
   readonly crc32c: Crc32c;
+  readonly #deps: ArchiveObjectStoreClientDeps;
+  readonly #guard: (() => Promise<void>) | undefined;
   readonly #store: ObjectStore | undefined;
   readonly #requests: Readonly<Record<Operation, Counter>>;
   readonly #errors: Readonly<Record<StoreError['code'], Counter>>;
   readonly #uploaded: Counter;
   readonly #downloaded: Counter;
 
-  constructor({ objectStore, metrics, crc32c }: ArchiveObjectStoreClientDeps) {
+  constructor(deps: ArchiveObjectStoreClientDeps, guard?: () => Promise<void>) {
+    const { objectStore, metrics, crc32c } = deps;
+    this.#deps = deps;
+    this.#guard = guard;
     this.location = objectStore?.location ?? '';
     this.crc32c = crc32c;
     this.#store = objectStore;
@@ -86,6 +95,12 @@ export class ArchiveObjectStoreClient {
     );
   }
 
+  /** Returns a client that deletes, overwrites and marks, each time after `guard` has resolved. */
+  guardedBy(guard: () => Promise<void>): ArchiveObjectStoreClient {
+    return new ArchiveObjectStoreClient(this.#deps, guard);
+  }
+
+  /** Adds an object under a key that no other content ever has. */
   async put({ key, parts }: UnstoredArchiveObject): Promise<void> {
     await this.#request('put', (store) => store.put(key, parts));
     for (const { length } of parts) this.#uploaded.add(length);
@@ -94,6 +109,17 @@ export class ArchiveObjectStoreClient {
   /** Stores an object unless its key is taken, because some buckets refuse to replace one. */
   async putIfAbsent(object: UnstoredArchiveObject): Promise<void> {
     if ((await this.find(object.key)) === undefined) await this.put(object);
+  }
+
+  async overwrite(object: UnstoredArchiveObject): Promise<void> {
+    await this.#passGuard();
+    await this.put(object);
+  }
+
+  /** Stores an object that changes what others mean, such as the marker of an erased topic. */
+  async mark(object: UnstoredArchiveObject): Promise<void> {
+    await this.#passGuard();
+    await this.putIfAbsent(object);
   }
 
   /** Reads a whole object without verifying a checksum. Returns undefined if it does not exist. */
@@ -153,14 +179,19 @@ export class ArchiveObjectStoreClient {
     return names.filter((name) => /^[\da-f-]+$/.test(name)).sort();
   }
 
-  delete(key: string): Promise<void> {
-    return this.#request('delete', (store) => store.delete(key));
+  async delete(key: string): Promise<void> {
+    await this.#passGuard();
+    await this.#request('delete', (store) => store.delete(key));
   }
 
   damaged(key: string, why: string): StoreError {
     this.#errors.DAMAGED.add(1);
     const what = `the object ${key} in ${this.location} is damaged (${why})`;
     return new StoreError('DAMAGED', `${what}: put an intact copy in its place`);
+  }
+
+  #passGuard(): Promise<void> {
+    return defined(this.#guard, 'the guard of a client that deletes')();
   }
 
   async #readExtent(

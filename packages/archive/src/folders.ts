@@ -5,6 +5,7 @@ import { StoreError } from '@relevo/base/object-store';
 import { escapeControlCharacters } from '@relevo/base/printable';
 import type { ClusterFolder, ReleaseFolderResponse } from '@relevo/rpc/gen/client/backups';
 import { PointTopicsCodec } from '@relevo/rpc/gen/cluster/archive-objects';
+import { isFolderDisputed, listHistory } from './history.ts';
 import { RestorePointCatalog } from './restore-point-catalog.ts';
 import type { RestorePointHead } from './restore-point-catalog.ts';
 import {
@@ -164,7 +165,8 @@ async function survey(
   const ids = await objects.names(restorePointsFolder(generation));
   const last = await undefinedIfObjectLost(catalog.published(generation, ids.at(-1) ?? 'none'));
   const lastPointMs = last?.point.timeMs ?? 0;
-  const heartbeat = await catalog.lastHeartbeat(generation);
+  const isShared = isFolderDisputed(await listHistory(objects, generation));
+  const heartbeat = await catalog.lastHeartbeat(generation, isShared);
   // If the cluster made a restore point after its last heartbeat had expired, it runs a version
   // that writes no heartbeats. The expired heartbeat then does not show that the cluster has
   // stopped.

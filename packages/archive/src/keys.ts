@@ -99,6 +99,19 @@ export function parseObjectKeySuffix(key: string): { round: number; random: numb
   return { round: Number(round), random: Number.parseInt(random, 16) };
 }
 
+export interface HeartbeatKey {
+  readonly timeMs: number;
+  readonly round: number;
+  /** Whether version 0.5 or an earlier one wrote it. Those take no part in the folder's history. */
+  readonly isLegacy: boolean;
+}
+
+/** Parses `TIME-1-ROUND-RANDOM`. Legacy keys lack the 1. */
+export function parseHeartbeatKey(key: string): HeartbeatKey {
+  const parts = key.slice(key.lastIndexOf('/') + 1).split('-');
+  return { timeMs: Number(parts[0]), round: Number(parts.at(-2)), isLegacy: parts.length === 3 };
+}
+
 export function newRestorePointId(wallMs: number, random: Random): string {
   // oxlint-disable-next-line no-restricted-globals -- it only formats the given time
   const time = new Date(wallMs).toISOString().slice(0, 19);

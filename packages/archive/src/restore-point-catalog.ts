@@ -18,6 +18,7 @@ import {
   archiveHeartbeatsFolder,
   isRestorePointId,
   restorePointsFolder,
+  parseHeartbeatKey,
   parseObjectKeySuffix,
   topicIdInObjectKey,
   uniqueObjectKey,
@@ -228,9 +229,15 @@ export class RestorePointCatalog {
     return this.#topicMarks(unpinnedTopicMarkersFolder(generation));
   }
 
+  /** Removes the markers that name a topic as erased or unpinned. */
+  async unmark(generation: string, topicId: string): Promise<void> {
+    for (const folder of [unpinnedTopicMarkersFolder, erasedTopicMarkersFolder])
+      await this.#objects.delete(folder(generation) + topicIdInObjectKey(topicId));
+  }
+
   /** Marks a decommissioned cluster's folder in the object store, so that other clusters garbage-collect it. */
   markReleased(generation: string, clusterId: string): Promise<void> {
-    return this.#objects.putIfAbsent({
+    return this.#objects.mark({
       key: ARCHIVE_RELEASED_CLUSTERS_PREFIX + generation,
       parts: [utf8Encode(`${clusterId}\n`)],
     });
@@ -242,7 +249,7 @@ export class RestorePointCatalog {
     random: Random,
   ): Promise<void> {
     const key = uniqueObjectKey(
-      `${archiveHeartbeatsFolder(scope.generation)}${heartbeat.timeMs}`,
+      `${archiveHeartbeatsFolder(scope.generation)}${heartbeat.timeMs}-1`,
       scope,
       random,
     );
@@ -264,9 +271,14 @@ export class RestorePointCatalog {
     return names.sort((a, b) => roundOf(b) - roundOf(a)).map((name) => folder + name);
   }
 
-  /** Reads the newest undamaged heartbeat: an object that a cluster writes regularly to show that it is running. */
-  async lastHeartbeat(generation: string): Promise<ClusterHeartbeat | undefined> {
-    for (const key of await this.heartbeatKeys(generation)) {
+  /**
+   * Reads the newest undamaged heartbeat: an object that a cluster writes regularly to show that it
+   * is running. If two clusters write there, their rounds cannot be compared, so `isShared` goes by time.
+   */
+  async lastHeartbeat(generation: string, isShared = false): Promise<ClusterHeartbeat | undefined> {
+    const keys = await this.heartbeatKeys(generation);
+    if (isShared) keys.sort((a, b) => parseHeartbeatKey(b).timeMs - parseHeartbeatKey(a).timeMs);
+    for (const key of keys) {
       const body = await undefinedIfObjectLost(this.#readBody(key));
       if (body !== undefined) return ClusterHeartbeatCodec.decode(body);
     }
@@ -275,7 +287,7 @@ export class RestorePointCatalog {
 
   #markTopic(folder: string, topicId: string): Promise<void> {
     const key = folder + topicIdInObjectKey(topicId);
-    return this.#objects.putIfAbsent({ key, parts: [utf8Encode(`${topicId}\n`)] });
+    return this.#objects.mark({ key, parts: [utf8Encode(`${topicId}\n`)] });
   }
 
   async #topicMarks(folder: string): Promise<TopicBackupMarkerLookup> {

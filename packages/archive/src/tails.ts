@@ -110,8 +110,8 @@ export async function zeroErasedTopicsInArchiveObject(
     .filter((block) => block.some((byte) => byte !== 0));
   for (const block of erased) block.fill(0);
   if (erased.length === 0) return;
-  if (erasesInPlace) return objects.put({ key, parts: [bytes] });
-  await objects.putIfAbsent({ key: folder + round, parts: [bytes] });
+  if (erasesInPlace) return objects.overwrite({ key, parts: [bytes] });
+  await objects.mark({ key: folder + round, parts: [bytes] });
   await objects.delete(key);
 }
 

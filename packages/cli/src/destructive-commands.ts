@@ -4,7 +4,7 @@ import { commandPathOf } from './profiles.ts';
 
 const DESTRUCTIVE: Readonly<Record<string, readonly string[]>> = {
   acl: ['deny', 'revoke'],
-  backup: ['release', 'reset'],
+  backup: ['keep-folder', 'release', 'reset'],
   cluster: ['decommission', 'remove-broker', 'remove-voter'],
   config: ['set', 'unset'],
   connect: ['reset'],

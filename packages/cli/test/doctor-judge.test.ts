@@ -31,6 +31,7 @@ test.each([
   [{ lastPointMs: 1 }, [/the last 1 h 0 min ago.*overdue/]],
   [{ lastPointMs: 1, pointIntervalMs: 0 }, []],
   [{ problems: ['node 2: no such bucket'] }, [/no such bucket/]],
+  [{ dispute: 'two histories', problems: ['two histories'] }, [/histories.*backup keep-folder$/]],
   [
     { topics: [topicArchive({ uploadLagBytes: 2e9, restoringPartitions: 2 })] },
     [/2.0 GB wait/, /2 restored partitions/],

@@ -293,6 +293,7 @@ const CHANGES: Readonly<Record<string, Change>> = {
   'backup restore': adds('latest --topic orders --as copy', 'latest --topic orders'),
   // A folder can be released only after 15 minutes of silence.
   'backup release': destroys(undefined, `${generation} --execute`),
+  'backup keep-folder': destroys('--execute', '--execute --profile absent'),
   'backup reset': destroys('--execute', '--execute --profile absent'),
   'mirror create': adds(`m ${from} --topics m1,m2,m3`, `m ${from}`),
   'mirror pause': adds(mirrored('m'), 'absent'),

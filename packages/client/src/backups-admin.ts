@@ -36,6 +36,13 @@ export interface FolderReleaseOptions extends AdminCallOptions {
   readonly validateOnly?: boolean;
 }
 
+export interface FolderKeepOptions extends AdminCallOptions {
+  /** Only tell what would be done. Default: false. */
+  readonly validateOnly?: boolean;
+}
+
+export type KeptFolder = wire.KeepFolderResponse;
+
 export interface ReleasedFolder extends wire.ReleaseFolderResponse {
   readonly folder: ClusterFolder;
 }
@@ -261,6 +268,17 @@ export class BackupsAdmin {
     );
     assert(answer.folder !== undefined, 'the answer names its folder');
     return { ...answer, folder: answer.folder };
+  }
+
+  /**
+   * Says that this cluster keeps its folder, if `status` reports a dispute: a copy or a later state
+   * of its disks has written there too. The other cluster then makes no more points, and loses the
+   * records that only it has uploaded. Markers that wrongly name a topic as erased are removed.
+   */
+  async keepFolder(options: FolderKeepOptions = {}): Promise<KeptFolder> {
+    checkAdminCallOptions('call of backups.keepFolder', options, { validateOnly: true });
+    const validateOnly = checkedBoolean('validateOnly', options.validateOnly ?? false);
+    return this.#call(methods.keepFolder, { validateOnly }, 'keeping the folder', options);
   }
 
   readonly #call: GroupsAdminRpcCall = (method, request, what, options) => {

@@ -18,6 +18,7 @@ import type { FeatureLevels, SupportedFeatures } from './cluster/features.ts';
 import type { ClusterImage, LiveTopic } from './image.ts';
 import type { AlterMirror, CommitMirrorCheckpoints } from './mirrors/mirror-changes.ts';
 import type {
+  FolderTenure,
   ObjectStoreStateRecord,
   ArchivePointer,
   RestorePointChange,
@@ -560,7 +561,7 @@ export interface AlterObjectStoreMetadata {
    * last saw them. The command is refused if either has changed.
    */
   readonly scope: ObjectStoreGenerationAndGcRound | undefined;
-  readonly record: ObjectStoreStateRecord | RestorePointChange;
+  readonly record: ObjectStoreStateRecord | RestorePointChange | FolderTenure;
   /** Allows resetting the object store's metadata even if that loses records that exist only in tiered storage. */
   readonly dropsRemoteParts?: boolean;
 }

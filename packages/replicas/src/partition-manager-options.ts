@@ -12,7 +12,7 @@ import type {
   ReportReplicasRequest,
   ReportReplicasResponse,
 } from '@relevo/rpc/gen/cluster/controller';
-import type { ArchiveOptions } from './archive/archive-parts.ts';
+import type { ArchiveEnvironment, ArchiveOptions } from './archive/archive-parts.ts';
 import type { ArchivePointerCommitQueueDeps } from './archive/archive-pointer-commit-queue.ts';
 import type { LogCleanerOptions } from './cleanup/log-cleaner.ts';
 import type { DeletedRecordEraserOptions } from './cleanup/deleted-record-eraser.ts';
@@ -23,6 +23,7 @@ import type { LogScrubberOptions } from './integrity/log-scrubber.ts';
 export interface PartitionManagerDeps extends InjectableIoPorts, ArchivePointerCommitQueueDeps {
   readonly expiry: ExpiryClock;
   readonly objects: ArchiveObjectStoreClient;
+  readonly recordHistory: ArchiveEnvironment['recordHistory'];
   readonly codecs: CompressionCodecs;
   /** The broker's data directory. The caller opens and closes it. */
   readonly directory: LogDirectory;

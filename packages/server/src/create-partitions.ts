@@ -20,6 +20,7 @@ import { LoadService } from '@relevo/rpc/gen/cluster/load';
 
 type OfTheNode =
   | 'commitPointers'
+  | 'recordHistory'
   | 'alterPartitions'
   | 'reportReplicas'
   | 'brokerEpoch'
@@ -51,6 +52,7 @@ export function createPartitionManager(
       alterPartitions: (request) => client.alterPartitions(request),
       commitPointers: (request) =>
         client.call(ArchiveControllerService.commitPointers, request, REPORT_LIMITS),
+      recordHistory: () => client.call(ArchiveControllerService.recordHistory, {}, HISTORY_LIMITS),
       reportReplicas: (request) => client.reportReplicas(request),
       brokerEpoch: () => lifecycle.brokerEpoch,
       lease: freshness.leaseOf(lifecycle),
@@ -120,6 +122,8 @@ export const partitionsComponent = (partitions: PartitionManager): NodeComponent
 
 /** Timeouts for reporting this broker's load and its uploads to the controller: in total, and per attempt. */
 const REPORT_LIMITS = { deadlineMs: 5000, tryMs: 2000 };
+/** An entry in the history waits for the object store, which may be slow. */
+const HISTORY_LIMITS = { deadlineMs: 30_000, tryMs: 30_000 };
 
 export function loadReportsComponent(
   config: NodeConfig,

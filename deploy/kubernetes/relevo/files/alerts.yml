@@ -521,6 +521,16 @@ groups:
             A restore would lose all that was written since then. `relevo backup status` says why:
             a point needs the store, and a leader for every partition.
 
+      - alert: RelevoBackupFolderDisputed
+        expr: max by (namespace, job) (max_over_time(relevo_backup_folder_disputed[2m])) > 0
+        labels: { severity: critical }
+        annotations:
+          summary: 'Another cluster may have the identity of {{ $labels.job }}'
+          description: >-
+            Its disks were copied, moved or rolled back, so nothing is deleted or erased in the store.
+            `relevo backup status` says what was found. Run `relevo backup keep-folder` at the
+            cluster that keeps the folder.
+
       - alert: RelevoExpiryPaused
         expr: max by (namespace, job) (relevo_expiry_paused) > 0
         for: 1m

@@ -108,6 +108,7 @@ export function restorePointsText(
     point.topics,
     bytesText(point.bytes),
     [
+      point.isDisputed && `disputed, made by ${point.madeBy || 'an earlier version'}`,
       point.isRequested && 'requested',
       point.isEncrypted && 'metadata encrypted',
       partialNote(point.stalePartitions),

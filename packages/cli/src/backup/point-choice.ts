@@ -35,7 +35,10 @@ export async function chooseRestorePoint(
     whose === 'own' ||
     (whose === 'own first' && points.some((point) => point.generation === generation));
   const candidates = points.filter(
-    (point) => (point.generation === generation) === isOwn && point.stalePartitions.length === 0,
+    (point) =>
+      (point.generation === generation) === isOwn &&
+      point.stalePartitions.length === 0 &&
+      !(isOwn && point.isDisputed),
   );
   const [oldest] = candidates;
   if (oldest === undefined)
@@ -43,6 +46,8 @@ export async function chooseRestorePoint(
   if (candidates.some((point) => point.generation !== oldest.generation))
     throw new CommandError(`the store has points of several other clusters: ${byId}`);
   const found = candidates.findLast(({ timeMs }) => timeMs <= wanted);
+  if (found?.isDisputed === true)
+    throw new CommandError(`two clusters have written to the folder ${found.generation}: ${byId}`);
   if (found !== undefined) return found.id;
   throw new CommandError(
     `there is no point at or before ${isoTime(wanted)}: the oldest is from ${isoTime(oldest.timeMs)}`,

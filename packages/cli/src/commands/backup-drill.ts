@@ -108,6 +108,10 @@ function choose(
     throw refusal(`${problems[0]}, or choose another point by its id`);
   if (last === undefined)
     throw refusal(`${store} has no ${points.length > 0 ? 'such ' : ''}restore point`);
+  if (last.isDisputed && last.id !== wanted)
+    throw refusal(
+      `two clusters have written to the folder ${last.generation}: choose a point by its id`,
+    );
   if (matching.every(({ generation }) => generation === last.generation)) return last.id;
   throw refusal(`${store} has points of several clusters: choose a folder with --cluster`);
 }

@@ -23,6 +23,7 @@ import type { CliOutput } from '../cli-output.ts';
 import { relevoCommandLineText } from '../suggested-command.ts';
 import { bytesText, formatCount, formatCountWithNoun } from '../units.ts';
 import { restoreDrillCommand } from './backup-drill.ts';
+import { addKeepFolderCommand } from './backup-keep-folder.ts';
 import { addBackupStoreCommands } from './backup-store.ts';
 
 const POINT = 'an id, latest, or the last point up to a time (2026-11-21T08:00:00Z) or age (15m)';
@@ -78,6 +79,7 @@ export function backupCommand(host: ProcessHost): Command {
     .option('--accept-loss', 'also give up the records that are only in the store')
     .action(commandAction(host, reset));
   addBackupStoreCommands(backup, host);
+  addKeepFolderCommand(backup, host);
   backup.commands.forEach(withClusterConnectionOptions);
   return backup.addCommand(restoreDrillCommand(host));
 }

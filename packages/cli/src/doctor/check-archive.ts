@@ -1,4 +1,4 @@
-/** Checks the object store and the restore points. Writes work without them, so problems are only warnings. */
+/** Checks the object store and the restore points. Writes work without them, so problems are only warnings, but for a disputed folder. */
 import { backupScheduleText, backupSizesText } from '../backup/backup-view.ts';
 import { bytesText, formatCountWithNoun } from '../units.ts';
 import type { DoctorClusterFacts } from './facts.ts';
@@ -16,7 +16,7 @@ export function diagnoseArchive({ given }: DoctorClusterFacts): DoctorFinding[] 
   if (failure !== undefined)
     return [warn(failure, 'ask again, with more time: relevo backup status')];
   if (status === undefined || status.store === '') return [];
-  const { store, problems, topics, lastPointMs, pointIntervalMs } = status;
+  const { store, dispute, problems, topics, lastPointMs, pointIntervalMs } = status;
   const summary = `${store}: ${backupScheduleText(status, atMs)}; ${backupSizesText(topics)}`;
   const isOverdue =
     pointIntervalMs > 0 &&
@@ -26,7 +26,14 @@ export function diagnoseArchive({ given }: DoctorClusterFacts): DoctorFinding[] 
     isOverdue
       ? warn(summary, 'a point is overdue; to see why: relevo backup create')
       : okFinding('archive', 'cluster', summary),
-    ...problems.map((problem) => warn(problem, 'remove the cause; the brokers keep trying')),
+    ...problems.map((found) =>
+      found === dispute
+        ? problemFinding('fail', 'archive', 'cluster', {
+            found,
+            change: 'to see what it means if this cluster keeps it: relevo backup keep-folder',
+          })
+        : warn(found, 'remove the cause; the brokers keep trying'),
+    ),
   ];
   const lagBytes = topics.reduce((sum, topic) => sum + topic.uploadLagBytes, 0);
   if (lagBytes > LAG_BYTES_MAX) {

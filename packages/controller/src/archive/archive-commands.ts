@@ -20,7 +20,7 @@ import {
   hasRemoteOnlyRecords,
   archivePointerOf,
 } from '../parts/archive.ts';
-import type { ArchivePointerChange } from '../parts/archive.ts';
+import type { ArchivePointerChange, FolderTenure } from '../parts/archive.ts';
 import { topicLabelOf } from '../metadata/topic-image.ts';
 
 /**
@@ -64,7 +64,8 @@ export function decideAlterObjectStoreMetadata(
   image: ClusterImage,
   { scope, record, dropsRemoteParts = false }: AlterObjectStoreMetadata,
 ): ControllerDecision<EmptyAnswer> {
-  checkArchiveGenerationAndGcRound(image, scope);
+  if (record.kind === 'folderTenure') checkNextSerial(image, scope, record);
+  else checkArchiveGenerationAndGcRound(image, scope);
   // A new count of a point's age must not bring the point back after it has expired.
   if (record.kind === 'pointChange' && record.countedMs > 0 && !image.points.has(record.id))
     return { records: [], atomic: true, response: {} };
@@ -100,6 +101,19 @@ export function checkArchiveGenerationAndGcRound(
 ): void {
   if (archive?.generation === scope?.generation && archive?.round === scope?.round) return;
   throw new ApiError('ARCHIVE_UNAVAILABLE', 'a garbage collection has begun meanwhile: try again');
+}
+
+function checkNextSerial(
+  { archive, tenures }: ClusterImage,
+  scope: ObjectStoreGenerationAndGcRound | undefined,
+  { serial }: FolderTenure,
+): void {
+  const next = (tenures.at(-1)?.serial ?? 0) + 1;
+  if (archive?.generation === scope?.generation && serial === next) return;
+  throw new ApiError(
+    'ARCHIVE_UNAVAILABLE',
+    "the folder's history has gone on meanwhile: try again",
+  );
 }
 
 function checkAllLocal({ pointers, storedTopics }: ClusterImage): void {

@@ -267,6 +267,7 @@ const IS_RESTORED: Readonly<Record<MetadataRecordKind, boolean>> = {
   archiveChange: false,
   pointChange: false,
   pointerChange: false,
+  folderTenure: false,
   mirrorEntry: false,
   mirroredTopic: false,
   mirroredPartition: false,

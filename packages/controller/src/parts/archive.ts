@@ -24,6 +24,30 @@ export interface ObjectStoreMetadataState {
    * apart from the topics' metadata, so that an upload does not look like a topic change.
    */
   readonly pointers: ReadonlyMap<Uuid, ReadonlyMap<number, ArchivePointer>>;
+  /** The last `TENURES_MAX` tenures of the cluster's folder, oldest first. */
+  readonly tenures: readonly FolderTenure[];
+}
+
+export const TENURES_MAX = 100;
+
+/**
+ * The time in which one controller process has been in charge of the cluster's folder in the object
+ * store. See `node/src/archive/folder-history.ts`.
+ */
+export interface FolderTenure {
+  readonly kind: 'folderTenure';
+  /** Random, so that a copy of the cluster never begins the same tenure. */
+  readonly id: string;
+  /** The number of its last entry in the folder's history. It goes on from the tenure before. */
+  readonly serial: number;
+  /** Rises each time that an operator gives the folder to this cluster. */
+  readonly claim: number;
+  /** The wall time at which this claim began. From then on, all that the cluster writes shows its history. */
+  readonly sinceMs: number;
+  /** The controller looks for rivals at least this often. */
+  readonly lookMs: number;
+  /** Where the cluster's controllers run. Only the last tenure keeps them. */
+  readonly addresses: readonly string[];
 }
 
 export interface ObjectStoreStateRecord {
@@ -107,7 +131,8 @@ export interface ArchivePointer {
 export type ArchiveMetadataRecord =
   | ObjectStoreStateRecord
   | RestorePointChange
-  | ArchivePointerChange;
+  | ArchivePointerChange
+  | FolderTenure;
 
 export const NO_ARCHIVE_POINTER: ArchivePointer = {
   version: 0,
@@ -149,6 +174,7 @@ export const OBJECT_STORE_METADATA_FIELDS: MetadataFieldDefinitions<
         })),
       ),
   },
+  tenures: { empty: [], snapshot: ({ tenures }) => [...tenures] },
 };
 
 export const OBJECT_STORE_METADATA_RECORDS: MetadataRecordDefinitions<
@@ -162,6 +188,7 @@ export const OBJECT_STORE_METADATA_RECORDS: MetadataRecordDefinitions<
       if (record.generation !== state.archive?.generation) {
         state.points = new Map();
         state.pointers = new Map();
+        state.tenures = [];
       }
       state.archive = record;
     },
@@ -184,6 +211,15 @@ export const OBJECT_STORE_METADATA_RECORDS: MetadataRecordDefinitions<
     replay({ topicId, partition, pointer = NO_ARCHIVE_POINTER }, { state, writable }) {
       const ofTopic = writable(state.pointers.get(topicId) ?? new Map<number, ArchivePointer>());
       state.pointers = writable(state.pointers).set(topicId, ofTopic.set(partition, pointer));
+    },
+  },
+
+  folderTenure: {
+    parse: (fields) => ({ ...fields, kind: 'folderTenure' }),
+    validate: ({ id }) => validateTextLength('the id of the tenure', id, 1),
+    replay(record, { state }) {
+      const former = state.tenures.filter(({ id }) => id !== record.id).slice(1 - TENURES_MAX);
+      state.tenures = [...former.map((tenure) => ({ ...tenure, addresses: [] })), record];
     },
   },
 };

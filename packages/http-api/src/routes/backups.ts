@@ -29,6 +29,8 @@ const point = z
     partitions: numberSchema,
     bytes: numberSchema.describe('Of all its records. Most are shared with other points.'),
     stalePartitions: strings.describe('They had no working leader, so the point is partial.'),
+    madeBy: stringSchema.describe('The address of the controller that made it.'),
+    isDisputed: booleanSchema.describe('It may be from another cluster with the same folder.'),
   })
   .meta({ title: 'RestorePoint' });
 
@@ -57,6 +59,7 @@ export const BACKUP_ROUTES = {
       points: numberSchema,
       lastPointMs: numberSchema.describe('0: there is none.'),
       problems: strings,
+      dispute: stringSchema.describe('Why another cluster may have this identity; empty: none.'),
       restoredFrom: stringSchema.describe('The point that this cluster came from; empty: none.'),
       topics: z.array(
         z.object({

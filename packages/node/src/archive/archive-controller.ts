@@ -32,6 +32,9 @@ import type { NodeComponent } from '../component.ts';
 import type { ArchiveControllerDeps, ArchiveDeps } from './archive-deps.ts';
 import { BackupManager } from './backup-manager.ts';
 import { diskErasureBlockers } from './disk-holds.ts';
+import { KEEP_COMMAND, listedPoints, wrongMarkerText, wronglyMarkedTopics } from './disputes.ts';
+import { FolderHistory } from './folder-history.ts';
+import { keepFolder } from './keep-folder.ts';
 import { lastCompleteRestorePoint } from './partial-points.ts';
 import { remoteOnlyRecords } from './reset-plan.ts';
 import type { RemoteOnlyRecords } from './reset-plan.ts';
@@ -57,10 +60,14 @@ export class ArchiveController implements NodeComponent {
   readonly #backups: BackupManager;
 
   constructor(deps: ArchiveControllerDeps) {
+    const logger = rateLimitedLogger(deps);
+    const history = new FolderHistory({ ...deps, logger });
     this.#deps = {
       ...deps,
-      logger: rateLimitedLogger(deps),
-      catalog: new RestorePointCatalog(deps.objects),
+      logger,
+      history,
+      objects: history.objects,
+      catalog: new RestorePointCatalog(history.objects),
       onMissingUploads: () => this.#backups.audit.suspect(),
     };
     this.#backups = new BackupManager(this.#deps);
@@ -87,6 +94,7 @@ export class ArchiveController implements NodeComponent {
         await controller.execute({ kind: 'commitPointers', proposals });
         return { index: image().index };
       }),
+      this.#serve(methods.recordHistory, () => deps.history.record().then(() => ({}))),
       this.#serve(methods.describeArchive, () => this.#describe()),
       this.#serve(methods.listTopicPoints, async ({ topic }) => ({
         points: (await this.#purged(topic)).points,
@@ -94,7 +102,7 @@ export class ArchiveController implements NodeComponent {
       })),
       this.#withStore(methods.listPoints, async (_, generation) => {
         const { heads, problems } = await catalog.list();
-        return { points: heads.map(({ point }) => point), generation, problems };
+        return { points: await listedPoints(deps, heads), generation, problems };
       }),
       this.#withStore(
         methods.createPoint,
@@ -126,6 +134,7 @@ export class ArchiveController implements NodeComponent {
       this.#withStore(methods.releaseFolder, (request, generation) =>
         this.#release(request, generation),
       ),
+      this.#withStore(methods.keepFolder, (request) => keepFolder(deps, keeper, request)),
     ];
   }
 
@@ -187,7 +196,11 @@ export class ArchiveController implements NodeComponent {
       await findRestorePoint(deps, head.point.id);
       if (head.point.generation === generation) await health.noteDamaged(id, step.damaged);
     }
-    return { ...step, point: head.point };
+    // The check skips erased topics, and so would pass a point that has wrongly lost one.
+    const isFirstOfOwn = cursor === '' && head.point.generation === generation;
+    const marked = isFirstOfOwn ? await wronglyMarkedTopics(deps, generation) : [];
+    const lacks = marked.map((topic) => `${wrongMarkerText(topic)}: see ${KEEP_COMMAND}`);
+    return { ...step, problems: [...lacks, ...step.problems], point: head.point };
   }
 
   /**
@@ -210,6 +223,7 @@ export class ArchiveController implements NodeComponent {
   ): Promise<AnswerOf<'releaseFolder'>> {
     const { objects, catalog, clock, logger } = this.#deps;
     await catalog.checkRegistered(generation);
+    if (!request.validateOnly) await this.#deps.history.untilProven();
     const plan = await planClusterBackupsDeletion(objects, request.generation, {
       generation,
       nowMs: clock.wallMs(),
@@ -248,7 +262,8 @@ export class ArchiveController implements NodeComponent {
     name: string,
     generation: string,
   ): Promise<{ points: RestorePointSummary[]; warnings: string[] }> {
-    const { catalog, image } = this.#deps;
+    const { catalog, image, history } = this.#deps;
+    await history.untilProven();
     // Wait until no backup is in progress, because it could still include the topic to be erased.
     const { ids, points } = await this.#backups.mutex.run(() => this.#purged(name));
     // Also search expired restore points whose objects are kept (pinned) because a restore has used
@@ -323,9 +338,12 @@ export class ArchiveController implements NodeComponent {
         retentionPausedUntilMs: pausedUntilMs > clock.wallMs() ? pausedUntilMs : 0,
       };
     });
+    const { dispute = '' } = this.#deps.history.view ?? {};
     return {
       store: objects.location,
+      dispute,
       problems: [
+        ...(dispute === '' ? [] : [dispute]),
         ...this.#backups.problems,
         ...problems,
         ...diskErasureBlockers(image, deadlineMs, answers),

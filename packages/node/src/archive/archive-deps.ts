@@ -6,8 +6,10 @@ import type { ClusterImage } from '@relevo/controller/image';
 import type { TopicSettings } from '@relevo/controller/settings/topic-config';
 import type { LiveNodeSettings } from '../config/live-node-settings.ts';
 import type { ControllerService } from '../controller/controller-service.ts';
+import type { KnownVoters } from '../metadata/known-voters.ts';
 import type { NodeDeps } from '../node-deps.ts';
 import type { InterBrokerCalls } from '../peers/inter-broker-calls.ts';
+import type { FolderHistory } from './folder-history.ts';
 
 export interface ArchiveControllerDeps
   extends
@@ -25,10 +27,12 @@ export interface ArchiveControllerDeps
   readonly image: () => ClusterImage;
   readonly settings: LiveNodeSettings;
   readonly topicDefaults: TopicSettings;
+  readonly known: Pick<KnownVoters, 'addresses'>;
   readonly objects: ArchiveObjectStoreClient;
 }
 
 export interface ArchiveDeps extends ArchiveControllerDeps {
+  readonly history: FolderHistory;
   readonly catalog: RestorePointCatalog;
   /** Called when a restore finds that objects have left the store, so that they are uploaded again. */
   readonly onMissingUploads: () => void;

@@ -10,6 +10,8 @@ export interface ArchiveTask {
   readonly what: string;
   readonly isDue: () => boolean;
   readonly run: () => Promise<unknown>;
+  /** Shortens the wait after a failure. */
+  readonly retryMaxMs?: () => number;
   isRunning?: boolean;
   failure?: { count: number; message: string; retryMs: number } | undefined;
 }
@@ -51,11 +53,8 @@ export class ArchiveTasks {
     } catch (error) {
       const message = errorMessageOrRethrow(error);
       const count = (task.failure?.count ?? 0) + 1;
-      task.failure = {
-        count,
-        message,
-        retryMs: clock.monotonicMs() + backoffMs(RETRY, count, random),
-      };
+      const waitMs = Math.min(backoffMs(RETRY, count, random), task.retryMaxMs?.() ?? Infinity);
+      task.failure = { count, message, retryMs: clock.monotonicMs() + waitMs };
       logger.warn(`could not ${task.what}; will retry`, { why: message });
     }
     task.isRunning = false;

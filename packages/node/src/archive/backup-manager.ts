@@ -10,7 +10,7 @@ import {
 import type { RestorePointHead, RestorePointSummary } from '@relevo/archive/restore-point-catalog';
 import { collectArchiveGarbage } from '@relevo/archive/garbage-collection';
 import type { GarbageCollectionResult } from '@relevo/archive/garbage-collection';
-import { restorePointsFolder, randomHex } from '@relevo/archive/keys';
+import { randomHex } from '@relevo/archive/keys';
 import {
   archiveUnavailableError,
   undefinedIfObjectLost,
@@ -35,6 +35,7 @@ import { expiredRestorePoints } from '@relevo/controller/archive/point-expiry';
 import type { ArchiveDeps } from './archive-deps.ts';
 import { ArchiveTasks, absoluteTimestampAgeMs } from './archive-tasks.ts';
 import type { ArchiveTask } from './archive-tasks.ts';
+import type { FolderView } from './folder-history.ts';
 import { makeRestorePoint } from './make-restore-point.ts';
 import type { RestorePointRequest } from './make-restore-point.ts';
 import { lastCompleteRestorePoint, partialRestorePointWarnings } from './partial-points.ts';
@@ -96,7 +97,7 @@ export class BackupManager {
 
   constructor(deps: ArchiveDeps) {
     this.#deps = deps;
-    const { metrics, image, controller } = deps;
+    const { metrics, image, controller, history } = deps;
     this.health = new ObjectStoreScrubber(deps);
     this.audit = new UploadAudit(deps, this.health);
     this.#ages = new FutureDatedRestorePointAges(deps);
@@ -138,6 +139,11 @@ export class BackupManager {
           return value === undefined ? [] : [{ value }];
         },
       );
+    measure(
+      'relevo_backup_folder_disputed',
+      '1 while a second history stops all deletions in the store.',
+      () => history.view && Number(history.view.dispute !== ''),
+    );
     measure('relevo_backup_points', 'Restore points of this cluster.', () => image().points.size);
     measure(
       'relevo_backup_interval_seconds',
@@ -164,6 +170,7 @@ export class BackupManager {
   get problems(): string[] {
     return [
       ...this.#tasks.problems,
+      ...this.#deps.history.tasks.problems,
       ...this.health.problems,
       ...this.#holds.problems,
       ...(this.#published && this.last?.isPartial
@@ -223,9 +230,10 @@ export class BackupManager {
    * `erased` lists topics whose records must be removed at once. See `collectArchiveGarbage`.
    */
   collect(erased?: readonly string[]): Promise<GarbageCollectionResult> {
-    const { logger } = this.#deps;
+    const { logger, history } = this.#deps;
     return this.#collections.run(async () => {
-      const { image, strays } = await this.mutex.run(() => this.#beginRound(erased !== undefined));
+      const strays = await this.#expireStrays(await history.untilProven());
+      const image = await this.mutex.run(() => this.#beginRound(erased !== undefined));
       const roots = {
         ...defined(image.archive, 'the archive of a round'),
         pointers: [...image.pointers.values()].flatMap((ofTopic) => [...ofTopic.values()]),
@@ -255,7 +263,7 @@ export class BackupManager {
   }
 
   readonly #tick = (): void => {
-    const { timers, clock, controller, image } = this.#deps;
+    const { timers, clock, controller, image, history } = this.#deps;
     this.#timer = timers.after(TICK_MS, this.#tick);
     const isOn =
       controller.isActive() &&
@@ -270,7 +278,8 @@ export class BackupManager {
       this.#holds.invalidate();
       this.#failingSinceMs = undefined;
     }
-    this.#tasks.review(isOn);
+    history.tasks.review(isOn);
+    this.#tasks.review(isOn && !history.isOusted);
   };
 
   get #intervalMs(): number {
@@ -283,7 +292,7 @@ export class BackupManager {
   }
 
   get #isRoundDue(): boolean {
-    return this.#deps.image().archive !== undefined && (!this.#isSwept || this.#isRoundOver);
+    return this.#deps.history.isProven && (!this.#isSwept || this.#isRoundOver);
   }
 
   get #isRoundOver(): boolean {
@@ -300,7 +309,8 @@ export class BackupManager {
   }
 
   #expired(): RestorePointChange[] {
-    const { expiry, settings } = this.#deps;
+    const { expiry, settings, history } = this.#deps;
+    if (!history.isProven) return [];
     const points = this.#ages.points();
     return expiredRestorePoints(
       points,
@@ -314,6 +324,7 @@ export class BackupManager {
     const { archive: scope, clusterId = '' } = image();
     const generation = randomHex(random, 8);
     await catalog.register(generation, clusterId);
+    this.#deps.history.noteCreated(generation);
     const record: ObjectStoreStateRecord = {
       kind: 'archiveChange',
       restoredFrom: '',
@@ -357,6 +368,7 @@ export class BackupManager {
       failingMs >= timeoutPlusConnectLatency(this.#deps, PARTIAL_AFTER_MS);
     try {
       await this.#verifiedArchiveMetadata();
+      await this.#deps.history.checkNotOusted();
       await this.#publishLast();
       const head = await makeRestorePoint(
         this.#deps,
@@ -364,6 +376,7 @@ export class BackupManager {
         this.#publishedOrderMs,
       );
       if (isCompleteRestorePoint(head)) this.#failingSinceMs = undefined;
+      await this.#deps.history.record();
       await this.#deps.catalog.publish(head);
       this.#published = head.point;
       this.#publishedOrderMs = restorePointSortKey(head);
@@ -376,9 +389,10 @@ export class BackupManager {
   }
 
   async #publishLast(): Promise<void> {
-    const { catalog } = this.#deps;
+    const { catalog, history } = this.#deps;
     const last = this.#unpublished;
     if (last === undefined) return;
+    await history.record();
     // If the previous backup is damaged, skip it: throwing would prevent all further backups.
     const head = await undefinedIfObjectLost(catalog.headAt(last.head));
     if (head !== undefined) await catalog.publishOnce(head);
@@ -423,45 +437,29 @@ export class BackupManager {
    * metadata. Retrying a failed collection keeps the number: an upload that began two rounds ago is
    * refused, so frequent increments would keep slow uploads from ever succeeding.
    */
-  async #beginRound(
-    isForced: boolean,
-  ): Promise<{ image: ClusterImage; strays: RestorePointHead[] }> {
+  async #beginRound(isForced: boolean): Promise<ClusterImage> {
     const { controller, clock, image } = this.#deps;
     const scope = await this.#verifiedArchiveMetadata();
-    const strays = await this.#orphanedPoints(scope.generation);
     const next =
       isForced || this.#isRoundOver ? { round: scope.round + 1, roundMs: clock.wallMs() } : {};
     await controller.execute({ kind: 'changeArchive', scope, record: { ...scope, ...next } });
-    return { image: image(), strays };
+    return image();
   }
 
   /**
-   * Returns the restore points that are in this cluster's folder of the object store, but not in
-   * the cluster's metadata. They were made by a second cluster that was started from a copy of the
-   * disks, or before the disks were rolled back. Such points are kept until they expire.
+   * The points of an overruled history stay until they expire, so that a cluster can still be
+   * restored from them. Returns those that stay.
    */
-  async #orphanedPoints(generation: string): Promise<RestorePointHead[]> {
-    const { objects, catalog, controller, image, settings } = this.#deps;
-    const { 'backup.retention.ms': retentionMs, 'archive.gc.interval.ms': roundMs } =
-      settings.current;
-    const ids = await objects.names(restorePointsFolder(generation));
-    await controller.confirmed();
-    const { points } = image();
-    const strays: RestorePointHead[] = [];
-    for (const id of ids.filter((one) => !points.has(one))) {
-      const head = await undefinedIfObjectLost(catalog.published(generation, id));
-      if (head === undefined) continue;
+  async #expireStrays({ generation, strays }: FolderView): Promise<RestorePointHead[]> {
+    const { settings, expiry } = this.#deps;
+    const kept: RestorePointHead[] = [];
+    for (const head of strays) {
       const ageMs = absoluteTimestampAgeMs(this.#deps, head.point.timeMs);
-      if (ageMs < roundMs) {
-        throw archiveUnavailableError(
-          `another cluster has put the point ${id} into the folder ${generation}, so nothing is deleted there: stop ` +
-            'the one that was started from a copy of the disks, or run "relevo backup reset" on it',
-        );
-      }
-      const isKept = ageMs < retentionMs || this.#deps.expiry.pause() !== undefined;
-      if (isKept || !(await this.#unpublish(generation, id))) strays.push(head);
+      const isKept =
+        ageMs < settings.current['backup.retention.ms'] || expiry.pause() !== undefined;
+      if (isKept || !(await this.#unpublish(generation, head.point.id))) kept.push(head);
     }
-    return strays;
+    return kept;
   }
 }
 

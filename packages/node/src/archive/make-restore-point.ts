@@ -21,6 +21,7 @@ import { NO_BROKER } from '@relevo/base/ids';
 import type { BrokerId } from '@relevo/base/ids';
 import { waitForSettledWallClockMs } from '@relevo/base/ports';
 import type { Method } from '@relevo/base/ports';
+import { supportsFolderHistory } from '@relevo/controller/cluster/features';
 import type { ClusterImage } from '@relevo/controller/image';
 import { redactedMirrors } from '@relevo/mirrors/mirror-definitions';
 import { ArchiveBrokerService as methods } from '@relevo/rpc/gen/cluster/archive';
@@ -31,8 +32,10 @@ import {
   PointTopicsCodec,
 } from '@relevo/rpc/gen/cluster/archive-objects';
 import type { PartitionBackup } from '@relevo/rpc/gen/cluster/archive-objects';
+import { ownAddressOf } from '../config/node-config.ts';
 import { encodeMetadataSnapshot } from '../metadata/record-codec.ts';
 import type { ArchiveDeps } from './archive-deps.ts';
+import { claimOf } from './disputes.ts';
 import { findFallbackPartitionBackups } from './partial-points.ts';
 import { currentRetentionLimits } from './retention-limits.ts';
 
@@ -87,6 +90,7 @@ export async function makeRestorePoint(
     mirrors,
     points: new Map(),
     pointers: new Map(),
+    tenures: [],
   });
   const all = [...image.topicsById.values()];
   const topics = all.filter(({ internal }) => !internal);
@@ -108,7 +112,10 @@ export async function makeRestorePoint(
         totalManifestEntryBytes(uploads),
       ),
       stalePartitions: [...stale.keys()],
+      madeBy: ownAddressOf(deps.settings.current),
+      isDisputed: false,
     },
+    claim: supportsFolderHistory(image) ? claimOf(image) : 0,
     orderMs: timeMs > afterMs ? 0 : afterMs + 1,
     retentionLimits,
     metadata: object.add(cipher?.encrypt(snapshot) ?? snapshot),

@@ -1,5 +1,6 @@
 /** Finds restore points in the object store, and decodes the cluster metadata and transaction state in them. */
 import { readPartitionBackupBatches } from '@relevo/archive/backups';
+import { isClaimInDoubt, listHistory } from '@relevo/archive/history';
 import { isCompleteRestorePoint } from '@relevo/archive/restore-point-catalog';
 import type { RestorePointHead } from '@relevo/archive/restore-point-catalog';
 import {
@@ -56,7 +57,9 @@ export async function findRestorePoint(
     throw restorePointNotFoundError(
       `${objects.location} has no restore point${heads.length > 0 ? ' of another cluster' : ''}`,
     );
-  if (others.every(({ point }) => point.generation === last.point.generation)) return last;
+  const { generation } = last.point;
+  const isInDoubt = isClaimInDoubt(await listHistory(objects, generation), last.claim);
+  if (!isInDoubt && others.every(({ point }) => point.generation === generation)) return last;
   const message = `${objects.location} has points of several clusters: choose one by its id; see "relevo backup list"`;
   throw new ApiError('INVALID_REQUEST', message);
 }

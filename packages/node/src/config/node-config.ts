@@ -328,3 +328,9 @@ function flatten(value: unknown, where: string, prefix = ''): [string, unknown][
     return nested ? flatten(inner, where, key) : [[key, inner]];
   });
 }
+
+/** The address at which the other nodes reach this one. */
+export const ownAddressOf = (config: NodeConfig): string =>
+  config['advertised.grpc'].find(
+    ({ listener }) => listener === config['inter.broker.listener.name'],
+  )?.address ?? '';

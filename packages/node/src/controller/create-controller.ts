@@ -14,6 +14,7 @@ import { plannedVoterChangesOf } from '@relevo/raft/configuration';
 import type { OverloadTimeoutScalerDeps } from '@relevo/base/overload-timeout-scaler';
 import type { NodeComponent } from '../component.ts';
 import type { LiveNodeSettings } from '../config/live-node-settings.ts';
+import { ownAddressOf } from '../config/node-config.ts';
 import type { NodeConfig, Voter } from '../config/node-config.ts';
 import type { KnownVoters } from '../metadata/known-voters.ts';
 import { SlowDiskVoterMetadataFetcher } from '../metadata/slow-disk-voter-metadata-fetcher.ts';
@@ -135,10 +136,7 @@ export function createController(
       directoryId: directory.directoryId,
       directory: directory.root,
       voters,
-      address:
-        config['advertised.grpc'].find(
-          ({ listener }) => listener === config['inter.broker.listener.name'],
-        )?.address ?? '',
+      address: ownAddressOf(config),
       joins: config['controller.quorum.bootstrap.servers'].length > 0,
       forceNewCluster,
       hasPartitions: directory.partitions.length + directory.lost.length > 0,

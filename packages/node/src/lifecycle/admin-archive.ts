@@ -84,6 +84,10 @@ export class ArchiveAdminRequestForwarder {
     return this.#forward(methods.releaseFolder, request);
   }
 
+  keepFolder(request: wire.KeepFolderRequest): Promise<wire.KeepFolderResponse> {
+    return this.#forward(methods.keepFolder, request);
+  }
+
   planReset(): Promise<wire.PlanResetResponse> {
     return this.#forward(methods.planReset, {});
   }

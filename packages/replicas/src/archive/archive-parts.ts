@@ -57,6 +57,11 @@ export interface ArchiveEnvironment
   readonly holds: HighWatermarkPauses;
   readonly objects: ArchiveObjectStoreClient;
   readonly image: () => ClusterImage;
+  /**
+   * Has the controller write an entry into the folder's history, after all committed uploads.
+   * Rejects if another cluster keeps the folder.
+   */
+  readonly recordHistory: () => Promise<unknown>;
   readonly settingsOf: (topic: LiveOrSoftDeletedTopic) => TopicSettings;
 }
 

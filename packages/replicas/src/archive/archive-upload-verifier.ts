@@ -7,7 +7,10 @@ import { archiveUnavailableError } from '@relevo/archive/archive-object-store-cl
 import { firstUploadDamage } from '@relevo/archive/verify-upload';
 import type { VerifiedUploadSpan } from '@relevo/archive/verify-upload';
 import { Semaphore } from '@relevo/base/semaphore';
-import { supportsObjectStoreUpkeep } from '@relevo/controller/cluster/features';
+import {
+  supportsFolderHistory,
+  supportsObjectStoreUpkeep,
+} from '@relevo/controller/cluster/features';
 import { hasRemoteOnlyRecords } from '@relevo/controller/parts/archive';
 import type { Partition } from '../partition.ts';
 import type { ArchiveUploadDeps } from './archive-parts.ts';
@@ -78,6 +81,9 @@ export class ArchiveUploadVerifier {
     this.#uploader.checkLeads();
     const end = this.#nextVerifyEnd();
     const damage = await this.#check(partition.localLogStartOffset, end);
+    // A copy of the disks from before these uploads must be able to tell that they are no garbage.
+    if (damage === undefined && supportsFolderHistory(image())) await this.#deps.recordHistory();
+    this.#uploader.checkLeads();
     // Keep the local segments if `relevo backup reset` has discarded all uploads during the check.
     if (generation !== image().archive?.generation) return;
     this.#damage ??= damage?.problem;

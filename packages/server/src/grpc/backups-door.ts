@@ -32,6 +32,9 @@ export const backupGrpcRoutes = ({ backups }: BackupGrpcRoutesDeps): RpcRoute[] 
     backups.reset(grpcCaller(context), wanted),
   ),
   createRpcRoute(methods.planReset, (_, context) => backups.planReset(grpcCaller(context))),
+  createRpcRoute(methods.keepFolder, (wanted, context) =>
+    backups.keepFolder(grpcCaller(context), wanted),
+  ),
   createRpcRoute(methods.listFolders, (_, context) => backups.folders(grpcCaller(context))),
   createRpcRoute(methods.releaseFolder, (wanted, context) =>
     backups.release(grpcCaller(context), wanted),

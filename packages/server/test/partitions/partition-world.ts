@@ -336,6 +336,7 @@ export class PartitionWorld {
           objects: new ArchiveObjectStoreClient(ports),
           expiry: { nowMs: () => ports.clock.wallMs(), pause: () => undefined },
           commitPointers: () => Promise.reject(new Error('this world has no store')),
+          recordHistory: () => Promise.reject(new Error('this world has no store')),
           alterPartitions: (request) => this.#alter(broker, request),
           reportReplicas: async ({ brokerId: of, brokerEpoch: epoch, replicas }) => {
             await Promise.resolve();

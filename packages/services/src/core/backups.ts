@@ -176,6 +176,12 @@ export class BackupService {
     return access.audited(caller, 'resetArchive', request, this.#controller.resetArchive(request));
   }
 
+  async keepFolder(caller: Caller, request: RequestOf<'keepFolder'>): AnswerOf<'keepFolder'> {
+    const { access } = this.#deps;
+    access.check(caller, 'alterBackups', 'cluster');
+    return access.audited(caller, 'keepFolder', request, this.#controller.keepFolder(request));
+  }
+
   async folders(caller: Caller): AnswerOf<'listFolders'> {
     this.#deps.access.check(caller, 'describeBackups', 'cluster');
     return this.#controller.listFolders();

@@ -104,6 +104,7 @@ export class ArchiveChecker {
       .filter(
         (key) =>
           !key.includes('/erased/') &&
+          !key.includes('/history/') &&
           key !== heartbeat &&
           this.#rootOf(key) === undefined &&
           !image.points.has(key.split('/points/')[1] ?? ''),

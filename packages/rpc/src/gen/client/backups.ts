@@ -44,6 +44,12 @@ export interface RestorePoint {
    * records as in the point before, and `latest` never means it.
    */
   readonly stalePartitions: readonly string[];
+  /** The address of the controller that made it. Empty in points of version 0.5 and earlier. */
+  readonly madeBy: string;
+  /**
+   * Only from ListPoints: its folder has had two histories, and it may be from the other cluster.
+   */
+  readonly isDisputed: boolean;
 }
 
 /** Creates a RestorePoint. Missing fields get proto3's default. */
@@ -58,6 +64,8 @@ export const restorePoint = (init: Partial<RestorePoint> = {}): RestorePoint => 
   partitions: init.partitions ?? 0,
   bytes: init.bytes ?? 0,
   stalePartitions: init.stalePartitions ?? [],
+  madeBy: init.madeBy ?? '',
+  isDisputed: init.isDisputed ?? false,
 });
 
 export const RestorePointCodec: MessageCodec<RestorePoint> = messageCodec(
@@ -78,6 +86,8 @@ function sizeRestorePoint(message: RestorePoint, encoder: Encoder): number {
   if (message.partitions !== 0) size += 1 + int32Size(message.partitions);
   if (message.bytes !== 0) size += 1 + int64Size(message.bytes);
   for (const item of message.stalePartitions) size += 1 + encoder.stringSize(item);
+  if (message.madeBy !== '') size += 1 + encoder.stringSize(message.madeBy);
+  if (message.isDisputed) size += 1 + 1;
   return size;
 }
 
@@ -122,6 +132,14 @@ function writeRestorePoint(message: RestorePoint, encoder: Encoder): void {
     encoder.byte(82);
     encoder.string(item);
   }
+  if (message.madeBy !== '') {
+    encoder.byte(90);
+    encoder.string(message.madeBy);
+  }
+  if (message.isDisputed) {
+    encoder.byte(96);
+    encoder.bool(message.isDisputed);
+  }
 }
 
 function readRestorePoint(decoder: Decoder, end: number): RestorePoint {
@@ -135,6 +153,8 @@ function readRestorePoint(decoder: Decoder, end: number): RestorePoint {
   let partitions: number = 0;
   let bytes: number = 0;
   const stalePartitions: string[] = [];
+  let madeBy: string = '';
+  let isDisputed: boolean = false;
   while (decoder.at < end) {
     const tag = decoder.uint32();
     switch (tag) {
@@ -168,6 +188,12 @@ function readRestorePoint(decoder: Decoder, end: number): RestorePoint {
       case 82:
         stalePartitions.push(decoder.string());
         break;
+      case 90:
+        madeBy = decoder.string();
+        break;
+      case 96:
+        isDisputed = decoder.bool();
+        break;
       default:
         decoder.skip(tag);
     }
@@ -184,6 +210,8 @@ function readRestorePoint(decoder: Decoder, end: number): RestorePoint {
     partitions,
     bytes,
     stalePartitions,
+    madeBy,
+    isDisputed,
   };
 }
 
@@ -235,6 +263,10 @@ export interface DescribeArchiveResponse {
   readonly topics: readonly TopicArchive[];
   /** The point that this cluster was restored from; empty: none. */
   readonly restoredFrom: string;
+  /**
+   * Why nothing is deleted in the folder: another cluster may have this one's identity. It is also among `problems`.
+   */
+  readonly dispute: string;
 }
 
 /** Creates a DescribeArchiveResponse. Missing fields get proto3's default. */
@@ -249,6 +281,7 @@ export const describeArchiveResponse = (
   problems: init.problems ?? [],
   topics: init.topics ?? [],
   restoredFrom: init.restoredFrom ?? '',
+  dispute: init.dispute ?? '',
 });
 
 export const DescribeArchiveResponseCodec: MessageCodec<DescribeArchiveResponse> = messageCodec(
@@ -268,6 +301,7 @@ function sizeDescribeArchiveResponse(message: DescribeArchiveResponse, encoder: 
   for (const item of message.topics)
     size += 1 + encoder.close(encoder.open(), sizeTopicArchive(item, encoder));
   if (message.restoredFrom !== '') size += 1 + encoder.stringSize(message.restoredFrom);
+  if (message.dispute !== '') size += 1 + encoder.stringSize(message.dispute);
   return size;
 }
 
@@ -305,6 +339,10 @@ function writeDescribeArchiveResponse(message: DescribeArchiveResponse, encoder:
     encoder.byte(66);
     encoder.string(message.restoredFrom);
   }
+  if (message.dispute !== '') {
+    encoder.byte(74);
+    encoder.string(message.dispute);
+  }
 }
 
 function readDescribeArchiveResponse(decoder: Decoder, end: number): DescribeArchiveResponse {
@@ -316,6 +354,7 @@ function readDescribeArchiveResponse(decoder: Decoder, end: number): DescribeArc
   const problems: string[] = [];
   const topics: TopicArchive[] = [];
   let restoredFrom: string = '';
+  let dispute: string = '';
   while (decoder.at < end) {
     const tag = decoder.uint32();
     switch (tag) {
@@ -343,6 +382,9 @@ function readDescribeArchiveResponse(decoder: Decoder, end: number): DescribeArc
       case 66:
         restoredFrom = decoder.string();
         break;
+      case 74:
+        dispute = decoder.string();
+        break;
       default:
         decoder.skip(tag);
     }
@@ -357,6 +399,7 @@ function readDescribeArchiveResponse(decoder: Decoder, end: number): DescribeArc
     problems,
     topics,
     restoredFrom,
+    dispute,
   };
 }
 
@@ -1888,6 +1931,121 @@ function readReleaseFolderResponse(decoder: Decoder, end: number): ReleaseFolder
   return { folder, topics, warnings };
 }
 
+export interface KeepFolderRequest {
+  /** Only tells what would be done. */
+  readonly validateOnly: boolean;
+}
+
+/** Creates a KeepFolderRequest. Missing fields get proto3's default. */
+export const keepFolderRequest = (init: Partial<KeepFolderRequest> = {}): KeepFolderRequest => ({
+  validateOnly: init.validateOnly ?? false,
+});
+
+export const KeepFolderRequestCodec: MessageCodec<KeepFolderRequest> = messageCodec(
+  sizeKeepFolderRequest,
+  writeKeepFolderRequest,
+  readKeepFolderRequest,
+);
+
+function sizeKeepFolderRequest(message: KeepFolderRequest, _encoder: Encoder): number {
+  let size = 0;
+  if (message.validateOnly) size += 1 + 1;
+  return size;
+}
+
+function writeKeepFolderRequest(message: KeepFolderRequest, encoder: Encoder): void {
+  if (message.validateOnly) {
+    encoder.byte(8);
+    encoder.bool(message.validateOnly);
+  }
+}
+
+function readKeepFolderRequest(decoder: Decoder, end: number): KeepFolderRequest {
+  let validateOnly: boolean = false;
+  while (decoder.at < end) {
+    const tag = decoder.uint32();
+    switch (tag) {
+      case 8:
+        validateOnly = decoder.bool();
+        break;
+      default:
+        decoder.skip(tag);
+    }
+  }
+  decoder.close(end);
+  return { validateOnly };
+}
+
+export interface KeepFolderResponse {
+  readonly generation: string;
+  /** As it was before. Empty: there was none, and nothing is changed. */
+  readonly dispute: string;
+  /**
+   * The topics that were wrongly marked as erased. Earlier points may lack their records; later ones have them.
+   */
+  readonly unmarkedTopics: readonly string[];
+}
+
+/** Creates a KeepFolderResponse. Missing fields get proto3's default. */
+export const keepFolderResponse = (init: Partial<KeepFolderResponse> = {}): KeepFolderResponse => ({
+  generation: init.generation ?? '',
+  dispute: init.dispute ?? '',
+  unmarkedTopics: init.unmarkedTopics ?? [],
+});
+
+export const KeepFolderResponseCodec: MessageCodec<KeepFolderResponse> = messageCodec(
+  sizeKeepFolderResponse,
+  writeKeepFolderResponse,
+  readKeepFolderResponse,
+);
+
+function sizeKeepFolderResponse(message: KeepFolderResponse, encoder: Encoder): number {
+  let size = 0;
+  if (message.generation !== '') size += 1 + encoder.stringSize(message.generation);
+  if (message.dispute !== '') size += 1 + encoder.stringSize(message.dispute);
+  for (const item of message.unmarkedTopics) size += 1 + encoder.stringSize(item);
+  return size;
+}
+
+function writeKeepFolderResponse(message: KeepFolderResponse, encoder: Encoder): void {
+  if (message.generation !== '') {
+    encoder.byte(10);
+    encoder.string(message.generation);
+  }
+  if (message.dispute !== '') {
+    encoder.byte(18);
+    encoder.string(message.dispute);
+  }
+  for (const item of message.unmarkedTopics) {
+    encoder.byte(26);
+    encoder.string(item);
+  }
+}
+
+function readKeepFolderResponse(decoder: Decoder, end: number): KeepFolderResponse {
+  let generation: string = '';
+  let dispute: string = '';
+  const unmarkedTopics: string[] = [];
+  while (decoder.at < end) {
+    const tag = decoder.uint32();
+    switch (tag) {
+      case 10:
+        generation = decoder.string();
+        break;
+      case 18:
+        dispute = decoder.string();
+        break;
+      case 26:
+        unmarkedTopics.push(decoder.string());
+        break;
+      default:
+        decoder.skip(tag);
+    }
+  }
+  decoder.close(end);
+  return { generation, dispute, unmarkedTopics };
+}
+
 export interface BackupsService {
   readonly describeArchive: Method<DescribeArchiveRequest, DescribeArchiveResponse, 'unary'>;
   /** The points of all clusters in the store. */
@@ -1926,6 +2084,11 @@ export interface BackupsService {
    * Refused with POLICY_VIOLATION while that cluster shows life.
    */
   readonly releaseFolder: Method<ReleaseFolderRequest, ReleaseFolderResponse, 'unary'>;
+  /**
+   * Ends a dispute about this cluster's folder in its favour, and removes the markers that wrongly name its topics.
+   * Does nothing without a dispute. Needs metadata.version 23.
+   */
+  readonly keepFolder: Method<KeepFolderRequest, KeepFolderResponse, 'unary'>;
 }
 export const BackupsService: BackupsService = {
   describeArchive: {
@@ -2011,5 +2174,12 @@ export const BackupsService: BackupsService = {
     audience: 'client',
     request: fromClients(ReleaseFolderRequestCodec),
     response: ReleaseFolderResponseCodec,
+  },
+  keepFolder: {
+    path: '/relevo.client.v1.Backups/KeepFolder',
+    kind: 'unary',
+    audience: 'client',
+    request: fromClients(KeepFolderRequestCodec),
+    response: KeepFolderResponseCodec,
   },
 };

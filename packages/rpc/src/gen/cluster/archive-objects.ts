@@ -889,6 +889,10 @@ export interface PointHead {
    * Set if an earlier point of the cluster has a later time, because a clock was wrong. Points are then sorted by this.
    */
   readonly orderMs: number;
+  /**
+   * The claim that its cluster had on the folder. 0 below metadata.version 23, where clusters write no history.
+   */
+  readonly claim: number;
 }
 
 /** Creates a PointHead. Missing fields get proto3's default. */
@@ -899,6 +903,7 @@ export const pointHead = (init: Partial<PointHead> = {}): PointHead => ({
   partitions: init.partitions ?? [],
   retentionLimits: init.retentionLimits ?? new Map(),
   orderMs: init.orderMs ?? 0,
+  claim: init.claim ?? 0,
 });
 
 export const PointHeadCodec: MessageCodec<PointHead> = messageCodec(
@@ -919,6 +924,7 @@ function sizePointHead(message: PointHead, encoder: Encoder): number {
     size += 1 + encoder.close(encoder.open(), sizeExtent(item, encoder));
   for (const [key, value] of message.retentionLimits) size += 1 + mapEntrySize(key, value, encoder);
   if (message.orderMs !== 0) size += 1 + int64Size(message.orderMs);
+  if (message.claim !== 0) size += 1 + int32Size(message.claim);
   return size;
 }
 
@@ -951,6 +957,10 @@ function writePointHead(message: PointHead, encoder: Encoder): void {
     encoder.byte(48);
     encoder.int64(message.orderMs);
   }
+  if (message.claim !== 0) {
+    encoder.byte(56);
+    encoder.int32(message.claim);
+  }
 }
 
 function readPointHead(decoder: Decoder, end: number): PointHead {
@@ -960,6 +970,7 @@ function readPointHead(decoder: Decoder, end: number): PointHead {
   const partitions: Extent[] = [];
   const retentionLimits = new Map<string, string>();
   let orderMs: number = 0;
+  let claim: number = 0;
   while (decoder.at < end) {
     const tag = decoder.uint32();
     switch (tag) {
@@ -981,12 +992,15 @@ function readPointHead(decoder: Decoder, end: number): PointHead {
       case 48:
         orderMs = decoder.int64();
         break;
+      case 56:
+        claim = decoder.int32();
+        break;
       default:
         decoder.skip(tag);
     }
   }
   decoder.close(end);
-  return { point, metadata, topics, partitions, retentionLimits, orderMs };
+  return { point, metadata, topics, partitions, retentionLimits, orderMs, claim };
 }
 
 export interface PointTopics {

@@ -19,6 +19,10 @@ import {
   DescribeArchiveRequestCodec,
   type DescribeArchiveResponse,
   DescribeArchiveResponseCodec,
+  type KeepFolderRequest,
+  KeepFolderRequestCodec,
+  type KeepFolderResponse,
+  KeepFolderResponseCodec,
   type ListFoldersRequest,
   ListFoldersRequestCodec,
   type ListFoldersResponse,
@@ -267,6 +271,64 @@ function readCommitPointersResponse(decoder: Decoder, end: number): CommitPointe
   }
   decoder.close(end);
   return { index };
+}
+
+export interface RecordHistoryRequest {}
+
+/** Creates a RecordHistoryRequest. Missing fields get proto3's default. */
+export const recordHistoryRequest = (): RecordHistoryRequest => ({});
+
+export const RecordHistoryRequestCodec: MessageCodec<RecordHistoryRequest> = messageCodec(
+  sizeRecordHistoryRequest,
+  writeRecordHistoryRequest,
+  readRecordHistoryRequest,
+);
+
+function sizeRecordHistoryRequest(_message: RecordHistoryRequest, _encoder: Encoder): number {
+  return 0;
+}
+
+function writeRecordHistoryRequest(_message: RecordHistoryRequest, _encoder: Encoder): void {}
+
+function readRecordHistoryRequest(decoder: Decoder, end: number): RecordHistoryRequest {
+  while (decoder.at < end) {
+    const tag = decoder.uint32();
+    switch (tag) {
+      default:
+        decoder.skip(tag);
+    }
+  }
+  decoder.close(end);
+  return {};
+}
+
+export interface RecordHistoryResponse {}
+
+/** Creates a RecordHistoryResponse. Missing fields get proto3's default. */
+export const recordHistoryResponse = (): RecordHistoryResponse => ({});
+
+export const RecordHistoryResponseCodec: MessageCodec<RecordHistoryResponse> = messageCodec(
+  sizeRecordHistoryResponse,
+  writeRecordHistoryResponse,
+  readRecordHistoryResponse,
+);
+
+function sizeRecordHistoryResponse(_message: RecordHistoryResponse, _encoder: Encoder): number {
+  return 0;
+}
+
+function writeRecordHistoryResponse(_message: RecordHistoryResponse, _encoder: Encoder): void {}
+
+function readRecordHistoryResponse(decoder: Decoder, end: number): RecordHistoryResponse {
+  while (decoder.at < end) {
+    const tag = decoder.uint32();
+    switch (tag) {
+      default:
+        decoder.skip(tag);
+    }
+  }
+  decoder.close(end);
+  return {};
 }
 
 export interface PointStep {
@@ -676,10 +738,14 @@ function readTopicUploads(decoder: Decoder, end: number): TopicUploads {
 }
 
 /**
- * Served by the active controller. All but the first call are those of `relevo.client.v1.Backups`, after the check of rights.
+ * Served by the active controller. All but the first two calls are those of `relevo.client.v1.Backups`, after the check of rights.
  */
 export interface ArchiveControllerService {
   readonly commitPointers: Method<CommitPointersRequest, CommitPointersResponse, 'unary'>;
+  /**
+   * Answers when the folder's history has an entry from after all committed pointers. Needs metadata.version 23.
+   */
+  readonly recordHistory: Method<RecordHistoryRequest, RecordHistoryResponse, 'unary'>;
   readonly describeArchive: Method<DescribeArchiveRequest, DescribeArchiveResponse, 'unary'>;
   readonly listPoints: Method<ListPointsRequest, ListPointsResponse, 'unary'>;
   readonly createPoint: Method<CreatePointRequest, RestorePoint, 'unary'>;
@@ -693,6 +759,7 @@ export interface ArchiveControllerService {
   readonly planReset: Method<PlanResetRequest, PlanResetResponse, 'unary'>;
   readonly listFolders: Method<ListFoldersRequest, ListFoldersResponse, 'unary'>;
   readonly releaseFolder: Method<ReleaseFolderRequest, ReleaseFolderResponse, 'unary'>;
+  readonly keepFolder: Method<KeepFolderRequest, KeepFolderResponse, 'unary'>;
 }
 export const ArchiveControllerService: ArchiveControllerService = {
   commitPointers: {
@@ -701,6 +768,13 @@ export const ArchiveControllerService: ArchiveControllerService = {
     audience: 'cluster',
     request: CommitPointersRequestCodec,
     response: CommitPointersResponseCodec,
+  },
+  recordHistory: {
+    path: '/relevo.cluster.v1.ArchiveController/RecordHistory',
+    kind: 'unary',
+    audience: 'cluster',
+    request: RecordHistoryRequestCodec,
+    response: RecordHistoryResponseCodec,
   },
   describeArchive: {
     path: '/relevo.cluster.v1.ArchiveController/DescribeArchive',
@@ -785,6 +859,13 @@ export const ArchiveControllerService: ArchiveControllerService = {
     audience: 'cluster',
     request: ReleaseFolderRequestCodec,
     response: ReleaseFolderResponseCodec,
+  },
+  keepFolder: {
+    path: '/relevo.cluster.v1.ArchiveController/KeepFolder',
+    kind: 'unary',
+    audience: 'cluster',
+    request: KeepFolderRequestCodec,
+    response: KeepFolderResponseCodec,
   },
 };
 

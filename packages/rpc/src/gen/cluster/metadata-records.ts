@@ -199,6 +199,7 @@ export type MetadataRecordRecord =
   | { readonly case: 'mirrorMoment'; readonly value: MirrorMoment }
   | { readonly case: 'brokerDegradation'; readonly value: BrokerDegradation }
   | { readonly case: 'lastRun'; readonly value: LastRun }
+  | { readonly case: 'folderTenure'; readonly value: FolderTenure }
   | { readonly case: undefined };
 
 /** Creates a MetadataRecord. Missing fields get proto3's default. */
@@ -354,6 +355,9 @@ function sizeMetadataRecord(message: MetadataRecord, encoder: Encoder): number {
       break;
     case 'lastRun':
       size += 2 + encoder.close(encoder.open(), sizeLastRun(message.record.value, encoder));
+      break;
+    case 'folderTenure':
+      size += 2 + encoder.close(encoder.open(), sizeFolderTenure(message.record.value, encoder));
       break;
     case undefined:
       break;
@@ -583,6 +587,11 @@ function writeMetadataRecord(message: MetadataRecord, encoder: Encoder): void {
       encoder.nested();
       writeLastRun(message.record.value, encoder);
       break;
+    case 'folderTenure':
+      encoder.varint(442);
+      encoder.nested();
+      writeFolderTenure(message.record.value, encoder);
+      break;
     case undefined:
       break;
   }
@@ -745,6 +754,9 @@ function readMetadataRecord(decoder: Decoder, end: number): MetadataRecord {
         break;
       case 394:
         record = { case: 'lastRun', value: readLastRun(decoder, decoder.end()) };
+        break;
+      case 442:
+        record = { case: 'folderTenure', value: readFolderTenure(decoder, decoder.end()) };
         break;
       default:
         decoder.skip(tag);
@@ -3966,6 +3978,108 @@ function readPointChange(decoder: Decoder, end: number): PointChange {
   }
   decoder.close(end);
   return { id, timeMs, isRequested, removed, head, isPartial, countedMs };
+}
+
+/**
+ * Begins a controller's tenure of the folder, or renews the last one. Needs metadata.version 23.
+ */
+export interface FolderTenure {
+  readonly id: string;
+  readonly serial: number;
+  readonly claim: number;
+  readonly sinceMs: number;
+  readonly lookMs: number;
+  readonly addresses: readonly string[];
+}
+
+/** Creates a FolderTenure. Missing fields get proto3's default. */
+export const folderTenure = (init: Partial<FolderTenure> = {}): FolderTenure => ({
+  id: init.id ?? '',
+  serial: init.serial ?? 0,
+  claim: init.claim ?? 0,
+  sinceMs: init.sinceMs ?? 0,
+  lookMs: init.lookMs ?? 0,
+  addresses: init.addresses ?? [],
+});
+
+export const FolderTenureCodec: MessageCodec<FolderTenure> = messageCodec(
+  sizeFolderTenure,
+  writeFolderTenure,
+  readFolderTenure,
+);
+
+function sizeFolderTenure(message: FolderTenure, encoder: Encoder): number {
+  let size = 0;
+  if (message.id !== '') size += 1 + encoder.stringSize(message.id);
+  if (message.serial !== 0) size += 1 + int64Size(message.serial);
+  if (message.claim !== 0) size += 1 + int32Size(message.claim);
+  if (message.sinceMs !== 0) size += 1 + int64Size(message.sinceMs);
+  if (message.lookMs !== 0) size += 1 + int32Size(message.lookMs);
+  for (const item of message.addresses) size += 1 + encoder.stringSize(item);
+  return size;
+}
+
+function writeFolderTenure(message: FolderTenure, encoder: Encoder): void {
+  if (message.id !== '') {
+    encoder.byte(10);
+    encoder.string(message.id);
+  }
+  if (message.serial !== 0) {
+    encoder.byte(16);
+    encoder.int64(message.serial);
+  }
+  if (message.claim !== 0) {
+    encoder.byte(24);
+    encoder.int32(message.claim);
+  }
+  if (message.sinceMs !== 0) {
+    encoder.byte(32);
+    encoder.int64(message.sinceMs);
+  }
+  if (message.lookMs !== 0) {
+    encoder.byte(40);
+    encoder.int32(message.lookMs);
+  }
+  for (const item of message.addresses) {
+    encoder.byte(50);
+    encoder.string(item);
+  }
+}
+
+function readFolderTenure(decoder: Decoder, end: number): FolderTenure {
+  let id: string = '';
+  let serial: number = 0;
+  let claim: number = 0;
+  let sinceMs: number = 0;
+  let lookMs: number = 0;
+  const addresses: string[] = [];
+  while (decoder.at < end) {
+    const tag = decoder.uint32();
+    switch (tag) {
+      case 10:
+        id = decoder.string();
+        break;
+      case 16:
+        serial = decoder.int64();
+        break;
+      case 24:
+        claim = decoder.int32();
+        break;
+      case 32:
+        sinceMs = decoder.int64();
+        break;
+      case 40:
+        lookMs = decoder.int32();
+        break;
+      case 50:
+        addresses.push(decoder.string());
+        break;
+      default:
+        decoder.skip(tag);
+    }
+  }
+  decoder.close(end);
+  return { id, serial, claim, sinceMs, lookMs, addresses };
 }
 
 export interface PointerChange {
