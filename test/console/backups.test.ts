@@ -32,6 +32,19 @@ test('the console leaves an empty cluster empty, makes a point, and restores a t
   await submit(page, { Topic: 'orders', 'New name': 'copy' }, 'Restore');
   await see(page, 'retention paused until');
   expect(await ok('consume copy --from earliest')).toContain('one');
+
+  await ok('consume orders --from earliest --group billing --max 1');
+  await ok('produce orders', { stdin: 'two\n' });
+  const { id } = await json('backup create');
+  await ok('topic delete orders');
+  await page.reload();
+  await page.getByRole('row', { name: id }).getByRole('button').click();
+  await submit(page, { Topic: 'orders' }, 'Restore');
+  await see(page, 'Group billing: 1');
+  await page.getByLabel('Groups and queues').selectOption('point');
+  await press(page, 'Restore');
+  await see(page, 'Restoring orders');
+  expect(await ok('consume orders --group billing --max 1')).toMatch(/^two\n/);
   expect(await barriersIn(page)).toEqual([]);
   expect(errors).toEqual([]);
 });

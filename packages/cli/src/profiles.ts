@@ -176,7 +176,7 @@ const isSpared = (command: Command, setting: string): boolean =>
 
 /** The options that would send a command elsewhere, although it has a target without them. */
 const REDIRECTING: Readonly<Record<string, readonly string[]>> = {
-  'backup.restore': ['as'],
+  'backup.restore': ['as', 'groups'],
   'bench.consume': ['topic'],
   'bench.end-to-end': ['topic'],
   'bench.produce': ['topic'],

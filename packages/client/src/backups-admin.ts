@@ -17,6 +17,7 @@ export type ArchiveStatus = wire.DescribeArchiveResponse;
 export type RestorePoint = wire.RestorePoint;
 export type ListedPoints = wire.ListPointsResponse;
 export type RestoredPointTopic = wire.RestoredPointTopic;
+export type TopicRestorePlan = wire.TopicRestorePlan;
 export type ClusterFolder = wire.ClusterFolder;
 export type RemoteOnlyRecords = wire.RemoteOnlyRecords;
 export type TopicPoints = wire.TopicPointsResponse;
@@ -87,6 +88,12 @@ export interface PointTopicOptions extends PointRestoreOptions {
   readonly topic: string;
   /** The name of the new topic. Default: the value of `topic`. */
   readonly as?: string | undefined;
+  /**
+   * Where the topic's groups and queues go on; `planTopicRestore` lists them. With `point`, they are
+   * put back to the point. With `none`, each starts where its `from` says. Under the original name
+   * this is required if there are any, and under another name none is moved.
+   */
+  readonly groups?: 'point' | 'none' | undefined;
 }
 
 export interface RestoredCluster extends wire.RestoreClusterResponse {
@@ -158,7 +165,8 @@ export class BackupsAdmin {
 
   /**
    * Restores a whole restore point into this cluster, which must have no topics. Older records are
-   * not downloaded: brokers read them from the object store on demand.
+   * not downloaded: brokers read them from the object store on demand. A repetition goes on where
+   * the first call has stopped.
    */
   async restoreCluster(
     point: string,
@@ -182,11 +190,11 @@ export class BackupsAdmin {
 
   /**
    * Creates a topic with the records and settings that `topic` had at one of this cluster's restore
-   * points, but without committed offsets. Rejects with TOPIC_ALREADY_EXISTS if the name is taken.
+   * points. Rejects with TOPIC_ALREADY_EXISTS if the name is taken, except by the same restore.
    */
   async restoreTopic(point: string, options: PointTopicOptions): Promise<RestoredPointTopic> {
-    checkRestore('restoreTopic', point, options, { topic: true, as: true });
-    const { topic, as = topic, acceptLoss = false } = options;
+    checkRestore('restoreTopic', point, options, { topic: true, as: true, groups: true });
+    const { topic, as = topic, groups, acceptLoss = false } = options;
     checkTopicNameIsString(topic);
     // The client chooses the topic id, so that a retry after a lost answer succeeds.
     const topicId = uuidFromBytes(this.#ports.random.bytes(16));
@@ -197,11 +205,24 @@ export class BackupsAdmin {
       topicId,
       closedContexts: [],
       acceptLoss,
+      groups: groups === undefined ? '' : checkedString('groups', groups),
     };
     const what = `restoring topic "${topic}"`;
     const restored = await this.#call(methods.restoreTopicAt, request, what, options);
     await this.#untilLoaded([restored], options);
     return restored;
+  }
+
+  /** Shows where a restore point has the groups and queues of a topic. It changes nothing. */
+  async planTopicRestore(
+    point: string,
+    options: AdminCallOptions & Pick<PointTopicOptions, 'topic'>,
+  ): Promise<TopicRestorePlan> {
+    checkAdminCallOptions('call of backups.planTopicRestore', options, { topic: true });
+    checkTopicNameIsString(options.topic);
+    const request = { point: checkedString('point', point), topic: options.topic };
+    const what = `planning the restore of topic "${options.topic}"`;
+    return this.#call(methods.planTopicRestore, request, what, options);
   }
 
   /** Lists this cluster's restore points that still contain a purged (permanently deleted) topic of this name. */

@@ -216,6 +216,7 @@ export type {
   RestorePoint,
   RestoreProgress,
   TopicPoints,
+  TopicRestorePlan,
 } from './backups-admin.ts';
 export type { MirrorDefinition, MirrorsAdmin } from './mirrors-admin.ts';
 export type {

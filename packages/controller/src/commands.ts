@@ -591,6 +591,8 @@ export interface RestoreFromPoint {
         'restoredFrom' | 'pausedUntilMs' | 'versionBase'
       >)
     | undefined;
+  /** Creates `topics` hidden, like deleted ones. They are purged at once unless the caller spares them. */
+  readonly isHidden: boolean;
   /** A random number that breaks ties in the placement of replicas. */
   readonly seed: number;
 }

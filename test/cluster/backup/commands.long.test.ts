@@ -66,6 +66,14 @@ test('each command needs its rights, and is audited', async () => {
   await refused('topic delete wages --purge --erase-backups', '"alter" on the cluster');
   expect(await ok('topic purge wages --user anna')).toContain(id);
   expect(holds(store, 'a record of wages')).toBe(true);
+  await ok('consume orders --group billing --from earliest --max 1');
+  await ok('backup create');
+  await ok('topic delete orders');
+  await ok('acl allow anna --manage orders');
+  const back = 'backup restore latest --topic orders --groups point';
+  await refused(back, '"read" on each of them');
+  await ok('acl allow anna --consume orders --group billing');
+  await ok(`${back} --user anna`);
   await ok('acl allow anna --operate');
   await ok('topic purge wages --erase-backups --user anna');
   expect(holds(store, 'a record of wages')).toBe(false);
@@ -161,6 +169,8 @@ test('wrong input, and clusters that cannot do what is asked', async () => {
   for (const [line, why, exitCode] of [
     ['backup verify yesterday', 'is not a point', 2],
     ['backup restore latest --as copy', '--as needs --topic', 2],
+    ['backup restore latest --groups point', '--groups needs --topic', 2],
+    ['backup restore latest --topic orders --as copy --groups point', 'moves no groups'],
     ['topic delete orders --erase-backups', 'needs --purge', 2],
     ['backup verify 20260101-000000-00000000', 'no restore point'],
     ['backup restore 0s', 'no point of another cluster'],
@@ -207,7 +217,7 @@ test('the same over HTTP', async () => {
   expect((await fresh.ok('GET /v1/topics/orders/records?waitMs=10000')).records).toMatchObject([
     { value: 'one' },
   ]);
-  expect((await fresh.send(`${path}/restore`, { execute: true })).text).toMatch(/"detail".*orders/);
+  expect(await fresh.ok(`${path}/restore`, { execute: true })).toMatchObject({ isRepeat: true });
   await old.ok('DELETE /v1/topics/orders?purge=true');
   expect(await old.ok('GET /v1/backups/purged-topics/orders')).toEqual({ points: [point] });
   expect((await old.ok('DELETE /v1/backups/purged-topics/orders')).warnings.join()).toContain(

@@ -35,5 +35,5 @@ test('a point brings back a topic and a cluster, but not what was erased', async
     topics: [{ topic: 'orders' }],
   });
   expect(await fresh.ok('consume orders --from earliest')).toContain('one\ntwo\n');
-  expect(await fresh.fails('backup restore latest --execute')).toContain('orders');
+  expect(await fresh.ok('backup restore latest --execute')).toContain('nothing was changed');
 });

@@ -7,6 +7,7 @@ import type {
   RemoteOnlyRecords,
   RestoredCluster,
   RestorePoint,
+  TopicRestorePlan,
 } from '@relevo/client';
 import { formatTable } from '../cli-output.ts';
 import { aclRulesTable } from '../security/rules-table.ts';
@@ -141,6 +142,32 @@ export function restoredClusterText(restored: RestoredCluster, style: TerminalSt
     acls.length === 0 ? 'rights: none' : aclRulesTable(acls, style),
     warnings.map((warning) => `${style.yellow('warning')}: ${warning}`).join('\n'),
   );
+}
+
+export function loadedText({ point }: RestoredCluster, { topics }: ArchiveStatus): string {
+  const loading = topics.reduce((sum, topic) => sum + topic.restoringPartitions, 0);
+  return loading === 0
+    ? `all of point ${point.id} is loaded`
+    : `still loading ${formatCountWithNoun(loading, 'partition')} of point ${point.id}`;
+}
+
+export function topicRestorePlanText(
+  { point, startOffsets, endOffsets, readers }: TopicRestorePlan,
+  style: TerminalStyle,
+): string {
+  const rows = readers.flatMap(({ name, isQueue, offsets }) => {
+    const reader = [name, isQueue ? 'queue' : 'group'];
+    if (name === '(hidden)') return [[name]];
+    if (offsets.length === 0) return [[...reader, '', 'none yet']];
+    return offsets.map((offset, partition) => {
+      const [start = 0, end = 0] = [startOffsets[partition], endOffsets[partition]];
+      return offset < 0
+        ? [...reader, partition, 'none yet', start, end]
+        : [...reader, partition, offset, start, end, Math.max(0, end - Math.max(start, offset))];
+    });
+  });
+  const heads = ['reader', 'type', 'partition', 'offset', 'start', 'end', 'lag'];
+  return `at point ${point}:\n${formatTable(heads, rows, style)}`;
 }
 
 export function remoteOnlyRecordLossesText(

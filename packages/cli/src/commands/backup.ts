@@ -1,12 +1,14 @@
 /** `relevo backup`: status, list, create, verify, restore and reset. */
-import { Command } from 'commander';
+import { Command, Option } from 'commander';
 import type { Admin, PointRestoreOptions, RemoteOnlyRecords } from '@relevo/client';
 import {
+  loadedText,
   remoteOnlyRecordLossesText,
   restorePointText,
   restorePointsText,
   restoredClusterText,
   backupStatusText,
+  topicRestorePlanText,
 } from '../backup/backup-view.ts';
 import { chooseRestorePoint, parseRestorePointChoice } from '../backup/point-choice.ts';
 import {
@@ -27,6 +29,7 @@ import { addKeepFolderCommand } from './backup-keep-folder.ts';
 import { addBackupStoreCommands } from './backup-store.ts';
 
 const POINT = 'an id, latest, or the last point up to a time (2026-11-21T08:00:00Z) or age (15m)';
+const REPEATED = 'an earlier command has made this restore, so nothing was changed';
 const UNANSWERED = new Set(['ARCHIVE_UNAVAILABLE', 'NO_BROKER', 'TIMED_OUT', 'REQUEST_TIMED_OUT']);
 
 export function backupCommand(host: ProcessHost): Command {
@@ -66,6 +69,12 @@ export function backupCommand(host: ProcessHost): Command {
     .argument('<point>', POINT)
     .option('--topic <topic>', 'only this topic, from a point of this cluster; it never overwrites')
     .option('--as <name>', 'restore the topic under another name')
+    .addOption(
+      new Option(
+        '--groups <where>',
+        "put the topic's groups and queues back to the point, or let them start anew. Without it, they are shown",
+      ).choices(['point', 'none']),
+    )
     .option('--execute', 'restore the cluster')
     .option('--accept-loss', 'restore the rest, if objects of the point are missing from the store')
     .option('--no-wait', 'do not wait until the partitions serve clients')
@@ -135,6 +144,7 @@ function reportUnchecked(out: CliOutput, error: unknown): ExitCode {
 interface RestoreOptions {
   readonly topic?: string;
   readonly as?: string;
+  readonly groups?: 'point' | 'none';
   readonly execute?: boolean;
   readonly acceptLoss?: boolean;
   readonly wait: boolean;
@@ -146,8 +156,9 @@ async function restore(
   options: RestoreOptions,
 ): Promise<void> {
   const { connect, out } = context;
-  const { topic, as, wait, acceptLoss = false } = options;
+  const { topic, as, groups, wait, acceptLoss = false } = options;
   if (as !== undefined && topic === undefined) throw usageError('--as needs --topic');
+  if (groups !== undefined && topic === undefined) throw usageError('--groups needs --topic');
   const wanted = parseRestorePointChoice(out, given);
   const { admin } = await connect();
   if (topic === undefined)
@@ -157,10 +168,18 @@ async function restore(
       await chooseRestorePoint(admin, wanted, 'other'),
       options,
     );
-  const point = await chooseRestorePoint(admin, wanted, 'own');
+  let point = await chooseRestorePoint(admin, wanted, 'own');
+  if ((as ?? topic) === topic && groups !== 'none') {
+    const plan = await admin.backups.planTopicRestore(point, { topic });
+    point = plan.point;
+    // With --json, a restore that goes ahead prints only its result.
+    if (plan.readers.length > 0 && !(out.json && groups))
+      out.result(plan, (shown) => `${topicRestorePlanText(shown, out.style)}\n`);
+  }
   const restored = await admin.backups.restoreTopic(point, {
     topic,
     as,
+    groups,
     acceptLoss,
     ...waiting(out, wait),
   });
@@ -172,6 +191,7 @@ async function restore(
       `${formatCountWithNoun(shown.partitions, 'partition')}, ${bytesText(shown.bytes)}`,
   );
   if (!out.json) for (const warning of restored.warnings) out.note(`warning: ${warning}`);
+  if (!out.json && restored.isRepeat) out.note(REPEATED);
   noteRestored(context, wait);
 }
 
@@ -182,11 +202,11 @@ async function restoreCluster(
   { execute = false, acceptLoss = false, wait }: RestoreOptions,
 ): Promise<void> {
   const { out } = context;
-  // Always do a dry run first, because only a dry run fails if this cluster was already restored. A
-  // real restore would be taken for a retry of the earlier one, and succeed without any effect.
   const plan = await backups.restoreCluster(point, { validateOnly: true, acceptLoss });
   const { id } = plan.point;
-  if (!out.json) out.result(plan, (shown) => `${restoredClusterText(shown, out.style)}\n`);
+  if (plan.isRepeat && !out.json)
+    out.note(`${REPEATED}; ${loadedText(plan, await backups.status())}`);
+  else if (!out.json) out.result(plan, (shown) => `${restoredClusterText(shown, out.style)}\n`);
   const restored = execute
     ? await backups.restoreCluster(id, { acceptLoss, ...waiting(out, wait) })
     : plan;
@@ -194,12 +214,13 @@ async function restoreCluster(
   out.result(
     { ...restored, executed: execute },
     (shown) =>
-      `${execute ? 'restored' : 'would restore'} cluster ${shown.point.clusterId} from ${restorePointText(shown.point)}`,
+      `${execute || plan.isRepeat ? 'restored' : 'would restore'} cluster ${shown.point.clusterId} from ${restorePointText(shown.point)}`,
   );
   const flags = acceptLoss ? '--execute --accept-loss' : '--execute';
   const command = relevoCommandLineText(context, `backup restore ${id} ${flags}`);
   if (execute) noteRestored(context, wait);
-  else if (!out.json) out.note(`nothing was changed; to restore this: ${command}`);
+  else if (!out.json && !plan.isRepeat)
+    out.note(`nothing was changed; to restore this: ${command}`);
 }
 
 function noteRestored(context: CommandContext, hasWaited: boolean): void {

@@ -41,6 +41,13 @@ export function diagnoseArchive({ given }: DoctorClusterFacts): DoctorFinding[] 
       'if that does not fall, check the link to the store and remote.log.manager.copy.max.bytes.per.second';
     findings.push(warn(`${bytesText(lagBytes)} wait for upload`, change));
   }
+  if (status.awaitsRestore)
+    findings.push(
+      warn(
+        'this cluster waits for its restore, and serves no client',
+        'to see what would come back: relevo backup restore latest',
+      ),
+    );
   const loading = topics.reduce((sum, topic) => sum + topic.restoringPartitions, 0);
   if (loading > 0)
     findings.push(

@@ -16,6 +16,7 @@ export const CONSOLE_API_ROUTES = {
   listPoints: ['GET', '/v1/backups/points'],
   createPoint: ['POST', '/v1/backups/points'],
   restoreTopicAt: ['POST', '/v1/backups/points/{point}/topics/{topic}/restore'],
+  planTopicRestore: ['GET', '/v1/backups/points/{point}/topics/{topic}'],
   listMirrors: ['GET', '/v1/mirrors'],
   describeMirror: ['GET', '/v1/mirrors/{mirror}'],
   listGroups: ['GET', '/v1/groups'],

@@ -5,7 +5,7 @@
  *
  * A large restore takes several metadata log entries. ACLs are restored before topics. Internal
  * topics come last, or their coordinators would treat topics that are not restored yet as deleted.
- * If the controller fails partway, the user must start again with an empty cluster.
+ * If the controller fails partway, a repetition adds the topics that are missing.
  */
 import { defined } from '@relevo/base/assert';
 import { ApiError } from '@relevo/base/errors';
@@ -23,6 +23,7 @@ import type {
   TopicFromRestorePoint,
 } from '../commands.ts';
 import {
+  KEPT_WORK_LEVEL,
   METADATA_VERSION,
   SCHEMA_REGISTRY_FEATURE_LEVEL,
   supportsTopicFreezeAndTruncate,
@@ -71,12 +72,13 @@ const MIN_RACKS = 'min.insync.racks';
 
 export function decideRestoreFromPoint(
   image: ClusterImage,
-  { scope, topics: stored, cluster, seed }: RestoreFromPoint,
+  { scope, topics: stored, cluster, isHidden, seed }: RestoreFromPoint,
   defaults: ClusterDefaults,
 ): ControllerDecision<EmptyAnswer> {
   checkArchiveGenerationAndGcRound(image, scope);
   const racksMax = restoredMinInsyncRacksMax(image, defaults.topic);
-  const topics = stored.map((topic) => {
+  const missing = stored.filter(({ topicId }) => !cluster || !image.storedTopics.has(topicId));
+  const topics = missing.map((topic) => {
     const config = new Map(topic.source.config);
     if (Number(config.get(MIN_RACKS)) > racksMax) config.set(MIN_RACKS, String(racksMax));
     if (cluster === undefined) config.delete(TOPIC_FROZEN_SETTING);
@@ -85,7 +87,7 @@ export function decideRestoreFromPoint(
     return { ...topic, isMirrored, source: { ...topic.source, config } };
   });
   if (cluster === undefined) for (const topic of topics) checkRestoredTopicIsNew(image, topic);
-  else checkClusterEmptyForRestore(image);
+  else checkClusterEmptyForRestore(image, cluster);
   const inherited = cluster === undefined ? [] : restoredRecords(image, cluster.source, racksMax);
   const settings = inherited.filter(({ kind }) => kind === 'brokerSetting');
   const restoredDefaults =
@@ -100,7 +102,7 @@ export function decideRestoreFromPoint(
         one.kind === 'partitionCreation' ? one.replicas : [],
       );
       if (!topic.source.internal) budget.take(topic.name, added);
-      return records;
+      return isHidden ? [...records, hidingRecord(image, topic)] : records;
     });
   if (cluster === undefined) {
     const schemas = topics.flatMap((topic) => restoredSchemaRecords(image, topic));
@@ -116,17 +118,31 @@ export function decideRestoreFromPoint(
     ...defined(image.archive, 'the archive of a restore'),
     firstProducerSerial: supportsTopicFreezeAndTruncate(image) ? next : 0,
   };
+  const level = finalizedFeatureLevel(image.features, METADATA_VERSION);
+  const restoringFrom = level >= KEPT_WORK_LEVEL ? restored.restoredFrom : undefined;
   const last = Math.min(source.lastSchemaId + SCHEMA_IDS_PASSED, SCHEMA_ID_MAX);
   return inEntries([
-    finalizedFeatureLevel(image.features, METADATA_VERSION) >= SCHEMA_REGISTRY_FEATURE_LEVEL
-      ? [{ kind: 'schemaIds', last }]
-      : [],
-    [{ kind: 'producerIds', next: producerId(next) }, archive],
+    level >= SCHEMA_REGISTRY_FEATURE_LEVEL ? [{ kind: 'schemaIds', last }] : [],
+    [
+      { kind: 'producerIds', next: producerId(next) },
+      { ...archive, restoringFrom },
+    ],
     ...inherited.map((record) => [record]),
     ...restoredMirrors(source).map((record) => [record]),
     ...groups,
-    [{ ...archive, ...restored }],
+    [{ ...archive, ...restored, restoringFrom: undefined }],
   ]);
+}
+
+/** Hides a topic as if it had been deleted in 1970. So it does not outlast its restore, and no undo prefers it. */
+function hidingRecord(
+  { hiddenTopics }: ClusterImage,
+  { topicId }: TopicFromRestorePoint,
+): MetadataRecord {
+  const taken = new Set([...hiddenTopics.values()].map(({ deletion }) => deletion.deletedMs));
+  let deletedMs = 1;
+  while (taken.has(deletedMs)) deletedMs++;
+  return { kind: 'topicHiding', topicId, deletedMs };
 }
 
 /**
@@ -167,14 +183,26 @@ const restoredMirrors = (source: ClusterImage): MetadataRecord[] =>
     .flatMap(({ snapshot }) => snapshot(source))
     .map((record) => (record.kind === 'mirrorEntry' ? { ...record, isPaused: true } : record));
 
-export function checkClusterEmptyForRestore({
-  storedTopics,
-  archive,
-  schemas,
-}: ClusterImage): void {
-  const topic = [...storedTopics.values()].find((stored) => topicLabelOf(stored) !== AUDIT_TOPIC);
-  if (topic === undefined && !archive?.restoredFrom && schemas.size === 0) return;
-  const other = archive?.restoredFrom ? 'was restored before' : 'has schemas';
+/** Throws unless the cluster is empty, or has only what an interrupted restore of `point` has brought. */
+export function checkClusterEmptyForRestore(
+  { storedTopics, deletedTopics, archive, schemas }: ClusterImage,
+  point?: { readonly restoredFrom: string; readonly source: ClusterImage },
+): void {
+  const earlier = archive?.restoredFrom || archive?.restoringFrom;
+  const brought = point && point.restoredFrom === archive?.restoringFrom ? point.source : undefined;
+  if (earlier && !brought) {
+    const state = archive?.restoredFrom ? 'was restored' : 'is partly restored';
+    const message = `a restore overwrites nothing, and this cluster ${state} from the point ${earlier}: another point needs another cluster. To see how far that restore is, and to finish it: relevo backup restore ${earlier} --execute`;
+    throw new ApiError('POLICY_VIOLATION', message);
+  }
+  const topic = [...storedTopics.values()].find(
+    (stored) => topicLabelOf(stored) !== AUDIT_TOPIC && !brought?.topicsById.has(stored.id),
+  );
+  const isChanged = brought
+    ? [...brought.topicsById.keys()].some((id) => deletedTopics.has(id))
+    : schemas.size > 0;
+  if (topic === undefined && !isChanged) return;
+  const other = brought ? 'has purged topics of the point' : 'has schemas';
   const what = topic === undefined ? other : `has the topic "${topicLabelOf(topic)}"`;
   throw new ApiError(
     'POLICY_VIOLATION',

@@ -62,6 +62,8 @@ export interface ObjectStoreStateRecord {
    * The id of the restore point that the cluster was restored from; empty if it was not restored.
    */
   readonly restoredFrom: string;
+  /** The id of the restore point whose restore has begun, until the last of its metadata is written. */
+  readonly restoringFrom?: string | undefined;
   /** After a restore from a backup, the groups' committed offsets do not expire before this wall time. */
   readonly pausedUntilMs: number;
   /**

@@ -104,7 +104,8 @@ export interface MirroredTopicInStateImport {
  * its source cluster. It is idempotent, even if another attempt is running or stopped halfway.
  */
 export interface MirroredStateImport {
-  readonly phase: 'mirroring' | 'promoting' | 'rewinding' | 'rejoining';
+  /** In the phase `restoring`, the state comes from a restore point, and has this cluster's topic ids. */
+  readonly phase: 'mirroring' | 'promoting' | 'rewinding' | 'rejoining' | 'restoring';
   /** The mirrored topics whose offsets, queues and sessions are imported, by their topic id in this cluster. */
   readonly topics: ReadonlyMap<string, MirroredTopicInStateImport>;
   /** All topics that the mirror has copied into this cluster, keyed by their topic id in the source cluster. */

@@ -28,7 +28,7 @@ import type {
   ShardTransactionMarker,
   AtomicCoordinatorRecordChunks,
 } from '../shard.ts';
-import { adjustOffsetsAfterMirrorTruncation } from './imported-offsets.ts';
+import { adjustOffsetsAfterMirrorTruncation, restoreOffsets } from './imported-offsets.ts';
 import type { TopicCommittedOffsets } from './committed-offsets.ts';
 import { CommittedOffsets } from './committed-offsets.ts';
 import type {
@@ -248,6 +248,7 @@ export class GroupOffsets {
   }
 
   importState(adoption: MirroredStateImport): AtomicCoordinatorRecordChunks {
+    if (adoption.phase === 'restoring') return restoreOffsets(adoption);
     return adjustOffsetsAfterMirrorTruncation(adoption, this.committed, this.#pending);
   }
 

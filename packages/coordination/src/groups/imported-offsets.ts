@@ -84,6 +84,19 @@ export function* adjustOffsetsAfterMirrorTruncation(
   }
 }
 
+/** Commits the offsets of a restore point. Their topic is still hidden, so no member has a position in it. */
+export function* restoreOffsets(adoption: MirroredStateImport): AtomicCoordinatorRecordChunks {
+  for (const entry of mirroredEntriesOfType(adoption.entries, 'offset')) {
+    const topic = importedTopicBySourceId(adoption, entry.topicId);
+    if (topic === undefined) continue;
+    const key = { ...entry, topic: topic.storageName };
+    // A partial point may have less of the partition than the group had read.
+    const offset = Math.min(entry.offset, topic.endOf(entry.partition));
+    const value = { ...entry, offset, origin: 'client' } as const;
+    yield [groupOffsetCommitRecord(key, topic.topicId, value, adoption.wallMs)];
+  }
+}
+
 /**
  * Returns the group's pending transactional offset commits that truncating this mirrored partition
  * would discard. That is all of them if any points beyond the new log end, or if the group must

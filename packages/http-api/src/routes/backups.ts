@@ -17,6 +17,8 @@ const acceptLoss = defaultFalseFlagSchema.describe(
 );
 const generation = stringSchema.describe("The cluster's folder in the store.");
 
+const isRepeat = booleanSchema.describe('An earlier call has done this, so nothing has changed.');
+
 const point = z
   .object({
     id: stringSchema,
@@ -61,6 +63,7 @@ export const BACKUP_ROUTES = {
       problems: strings,
       dispute: stringSchema.describe('Why another cluster may have this identity; empty: none.'),
       restoredFrom: stringSchema.describe('The point that this cluster came from; empty: none.'),
+      awaitsRestore: booleanSchema.describe('It serves no client until it is restored.'),
       topics: z.array(
         z.object({
           topic: stringSchema,
@@ -122,6 +125,7 @@ export const BACKUP_ROUTES = {
         }),
       ),
       roles: z.array(z.object({ role: stringSchema, user: stringSchema })),
+      isRepeat,
       warnings: strings,
     }),
   },
@@ -134,8 +138,34 @@ export const BACKUP_ROUTES = {
       topic: resourceNameSchema,
       as: resourceNameSchema.optional().describe('The name of the new topic. Default: the same.'),
       acceptLoss,
+      groups: z
+        .enum(['point', 'none'])
+        .optional()
+        .describe(
+          'Where its groups and queues go on: at the point, or anew. Required under the same name, if it has any.',
+        ),
     }),
-    output: restoredTopic,
+    output: restoredTopic.extend({ isRepeat }),
+  },
+  planTopicRestore: {
+    method: 'GET',
+    path: '/v1/backups/points/{point}/topics/{topic}',
+    summary: 'Show where a point has the groups and queues of a topic',
+    input: z.strictObject({ point: wanted, topic: resourceNameSchema }),
+    output: z.object({
+      point: stringSchema,
+      startOffsets: z.array(numberSchema),
+      endOffsets: z.array(numberSchema),
+      readers: z.array(
+        z.object({
+          name: stringSchema,
+          isQueue: booleanSchema,
+          offsets: z
+            .array(numberSchema)
+            .describe('By partition; -1: none. Empty: it came after the point.'),
+        }),
+      ),
+    }),
   },
   listTopicPoints: {
     method: 'GET',

@@ -5,7 +5,10 @@ import { createRpcRoute } from '@relevo/base/ports';
 import type { InjectableIoPorts, RpcRoute } from '@relevo/base/ports';
 import type { ClusterImage } from '@relevo/controller/image';
 import { topicsOfMirror } from '@relevo/controller/parts/mirrors';
-import { unpackMirroredStateEntry } from '@relevo/coordination/carried/entries';
+import {
+  mirroredEntriesOfType,
+  unpackMirroredStateEntry,
+} from '@relevo/coordination/carried/entries';
 import type {
   MirroredTopicInStateImport,
   MirroredStateImport,
@@ -13,6 +16,7 @@ import type {
 } from '@relevo/coordination/carried/entries';
 import { packMqttStateRow } from '@relevo/coordination/mqtt/table';
 import type { ShareCoordinatorCalls } from '@relevo/coordination/shares/share-calls';
+import { coordinatorPartitionOfGroup } from '@relevo/domain/groups-topic';
 import { StatePeersService as methods } from '@relevo/rpc/gen/cluster/mirror-state';
 import type { StateChunk, StateFinding, StateScope } from '@relevo/rpc/gen/cluster/mirror-state';
 import type { BrokerCalls, MetadataCatchUpWaiter } from '../broker-services.ts';
@@ -23,7 +27,7 @@ import { sourceTopicKey } from './inexact-state.ts';
 const CHUNK_BYTES = 512 * 1024;
 const CHUNK_DEADLINE_MS = 10_000;
 const FINDINGS_MAX = 10_000;
-const PHASES = ['mirroring', 'promoting', 'rewinding', 'rejoining'] as const;
+const PHASES = ['mirroring', 'promoting', 'rewinding', 'rejoining', 'restoring'] as const;
 
 /** Access to this broker's coordinators. An internal topic name, like `__consumer_offsets`, selects the kind. */
 export interface LocalCoordinators {
@@ -60,12 +64,32 @@ export interface MirroredStateDistributionDeps extends Pick<InjectableIoPorts, '
   readonly localState: LocalCoordinators;
 }
 
+type SenderDeps = Pick<MirroredStateDistributionDeps, 'image' | 'random' | 'brokerCalls'> & {
+  readonly localState: Pick<LocalCoordinators, 'create' | 'retry'>;
+};
+
+export const byGroup = ({ group }: { readonly group: string }, partitions: number): number =>
+  coordinatorPartitionOfGroup(group, partitions);
+
+/** Returns the entries for the share coordinators: the queues, and then their delayed jobs and results. */
+export function queueEntries(
+  entries: readonly MirroredStateEntry[],
+): (MirroredStateEntry & { readonly group: string })[] {
+  const queues = mirroredEntriesOfType(entries, 'queue');
+  const owners = new Map(queues.map(({ store, group }) => [store?.storeId, group]));
+  const jobs = mirroredEntriesOfType(entries, 'page', 'note').flatMap((entry) => {
+    const group = owners.get(entry.storeId);
+    return group === undefined ? [] : { ...entry, group };
+  });
+  return [...queues, ...jobs];
+}
+
 /**
  * Distributes mirrored entries among the coordinators of the internal topic `topic`, as
  * `partitionOf` says. Every coordinator is called, even if there are no entries for it.
  */
 export async function sendMirroredStateToCoordinators<One extends MirroredStateEntry>(
-  { image, random, brokerCalls, localState }: MirroredStateDistributionDeps,
+  { image, random, brokerCalls, localState }: SenderDeps,
   scope: StateScope,
   topic: string,
   entries: readonly One[],
@@ -117,6 +141,10 @@ export function checkStateImportIsCurrent(
   image: ClusterImage,
   { mirror, changeId, phase, topics }: StateScope,
 ): void {
+  if (phase === 'restoring') {
+    if (topics.every(({ topicId }) => image.hiddenTopics.has(uuid(topicId)))) return;
+    throw new ApiError('POLICY_VIOLATION', 'the restore was interrupted: repeat it');
+  }
   const isCurrent =
     image.mirrors.get(mirror)?.changeId === changeId &&
     topics.every(({ topicId }) => image.mirroredTopics.get(uuid(topicId))?.phase === phase);
@@ -135,7 +163,7 @@ async function adoptHere(
   await freshness.untilCurrent();
   const findings = new Map<string, StateFinding>();
   const adoption: MirroredStateImport = {
-    ...topicsOf(image(), scope),
+    ...(phase === 'restoring' ? restoredTopicsOf : topicsOf)(image(), scope),
     phase,
     entries,
     sparesTransactions: scope.sparesTransactions,
@@ -155,6 +183,27 @@ async function adoptHere(
     checkStateImportIsCurrent(image(), scope),
   );
   return [...findings.values()];
+}
+
+function restoredTopicsOf(
+  { hiddenTopics }: ClusterImage,
+  scope: StateScope,
+): Pick<MirroredStateImport, 'topics' | 'copies'> {
+  const topics = new Map<string, MirroredTopicInStateImport>();
+  for (const { topicId, ends } of scope.topics) {
+    const topic = hiddenTopics.get(uuid(topicId));
+    if (topic === undefined) continue;
+    topics.set(topicId, {
+      topicId,
+      name: topic.deletion.name,
+      storageName: topic.storageName,
+      partitionCount: topic.partitions.length,
+      isPromoted: false,
+      startOf: () => 0,
+      endOf: (partition) => ends[partition] ?? 0,
+    });
+  }
+  return { topics, copies: topics };
 }
 
 function topicsOf(

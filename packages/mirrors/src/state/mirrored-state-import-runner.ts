@@ -18,17 +18,13 @@ import {
   unpackMirroredStateEntry,
 } from '@relevo/coordination/carried/entries';
 import type { MirroredStateEntry } from '@relevo/coordination/carried/entries';
-import {
-  GROUPS_TOPIC,
-  SHARE_STATE_TOPIC,
-  coordinatorPartitionOfGroup,
-} from '@relevo/domain/groups-topic';
+import { GROUPS_TOPIC, SHARE_STATE_TOPIC } from '@relevo/domain/groups-topic';
 import { SCHEDULES_TOPIC } from '@relevo/domain/schedules';
 import type { StateFinding, StateScope } from '@relevo/rpc/gen/cluster/mirror-state';
 import type { LocalConsumerGroups, EarliestOrLatestOffsetFinder } from '../broker-services.ts';
 import { abridgedList, formatMessageWithNames, groupBy } from '../copy-support.ts';
 import type { MirrorLink } from '../mirror-link.ts';
-import { sendMirroredStateToCoordinators } from './adoptions.ts';
+import { byGroup, queueEntries, sendMirroredStateToCoordinators } from './adoptions.ts';
 import type { MirroredStateDistributionDeps } from './adoptions.ts';
 import { sourceTopicKey } from './inexact-state.ts';
 import {
@@ -258,11 +254,6 @@ export class MirroredStateImportRunner {
     );
     const entries = all.filter((entry) => !('topicId' in entry) || ids.has(entry.topicId));
     const queues = mirroredEntriesOfType(entries, 'queue');
-    const owners = new Map(queues.map(({ store, group }) => [store?.storeId, group]));
-    const jobs = mirroredEntriesOfType(entries, 'page', 'note').flatMap((entry) => {
-      const group = owners.get(entry.storeId);
-      return group === undefined ? [] : { ...entry, group };
-    });
     const offsets = scope.phase === 'rewinding' ? mirroredEntriesOfType(entries, 'offset') : [];
     const mqtt = mirroredEntriesOfType(entries, 'topic').some(({ rowId }) => ids.has(rowId))
       ? entries
@@ -282,7 +273,7 @@ export class MirroredStateImportRunner {
         deps,
         scope,
         SHARE_STATE_TOPIC,
-        [...queues, ...jobs],
+        queueEntries(entries),
         byGroup,
       ),
       // An MQTT session keeps its partition (`shard`): all clusters have the same partition count.
@@ -304,9 +295,6 @@ export class MirroredStateImportRunner {
     return copyShareGroupSettingsOnPromotion(deps, scope, all, queues, sent.flat());
   }
 }
-
-const byGroup = ({ group }: { readonly group: string }, partitions: number): number =>
-  coordinatorPartitionOfGroup(group, partitions);
 
 const notesOf = (findings: readonly StateFinding[]): string[] =>
   abridgedList(

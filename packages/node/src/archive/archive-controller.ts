@@ -21,6 +21,7 @@ import { StoreError } from '@relevo/base/object-store';
 import { createRpcRoute } from '@relevo/base/ports';
 import type { Method, RpcRoute } from '@relevo/base/ports';
 import { recordsOnlyInObjectStoreError } from '@relevo/controller/archive/archive-commands';
+import { isClusterUnused } from '@relevo/controller/archive/restore-commands';
 import { isTiered } from '@relevo/controller/archive/tiering';
 import { topicSettings } from '@relevo/controller/settings/topic-config';
 import {
@@ -38,7 +39,7 @@ import { keepFolder } from './keep-folder.ts';
 import { lastCompleteRestorePoint } from './partial-points.ts';
 import { remoteOnlyRecords } from './reset-plan.ts';
 import type { RemoteOnlyRecords } from './reset-plan.ts';
-import { restoreCluster, restoreTopic } from './restores.ts';
+import { planTopicRestore, restoreCluster, restoreTopic } from './restores.ts';
 import {
   LATEST_RESTORE_POINT,
   findRestorePoint,
@@ -96,10 +97,10 @@ export class ArchiveController implements NodeComponent {
       }),
       this.#serve(methods.recordHistory, () => deps.history.record().then(() => ({}))),
       this.#serve(methods.describeArchive, () => this.#describe()),
-      this.#serve(methods.listTopicPoints, async ({ topic }) => ({
-        points: (await this.#purged(topic)).points,
-        warnings: [],
-      })),
+      this.#serve(methods.listTopicPoints, async ({ topic }) => {
+        const { ids, points } = await this.#purged(topic);
+        return { points, warnings: [], isRepeat: ids.length > 0 && points.length === 0 };
+      }),
       this.#withStore(methods.listPoints, async (_, generation) => {
         const { heads, problems } = await catalog.list();
         return { points: await listedPoints(deps, heads), generation, problems };
@@ -117,6 +118,7 @@ export class ArchiveController implements NodeComponent {
       this.#withStore(methods.restoreTopicAt, (request) =>
         keeper.mutex.run(() => restoreTopic(deps, request)),
       ),
+      this.#withStore(methods.planTopicRestore, (request) => planTopicRestore(deps, request)),
       this.#withStore(methods.eraseTopic, ({ topic }, generation) =>
         this.#erase(topic, generation),
       ),
@@ -258,10 +260,7 @@ export class ArchiveController implements NodeComponent {
    * Deletes from the object store the records of all permanently deleted topics that had this name.
    * Topics already marked as erased are included, because the earlier attempt may have failed.
    */
-  async #erase(
-    name: string,
-    generation: string,
-  ): Promise<{ points: RestorePointSummary[]; warnings: string[] }> {
+  async #erase(name: string, generation: string): Promise<AnswerOf<'eraseTopic'>> {
     const { catalog, image, history } = this.#deps;
     await history.untilProven();
     // Wait until no backup is in progress, because it could still include the topic to be erased.
@@ -287,7 +286,7 @@ export class ArchiveController implements NodeComponent {
       warnings.push(
         `records from before the point ${restoredFrom} stay in the folder of the cluster that made it, unless that folder is released or the topic is erased there too`,
       );
-    return { points, warnings };
+    return { points, warnings, isRepeat: ids.length > 0 && points.length === 0 };
   }
 
   async #describe(): Promise<AnswerOf<'describeArchive'>> {
@@ -296,6 +295,10 @@ export class ArchiveController implements NodeComponent {
     const { archive } = image;
     const { health, lastComplete: lastWhole } = this.#backups;
     const problems: string[] = [];
+    if (archive?.restoringFrom !== undefined)
+      problems.push(
+        `this cluster is only partly restored; to go on: relevo backup restore ${archive.restoringFrom} --execute`,
+      );
     const sums = new Map<string, { localBytes: number; uploadLagBytes: number }>();
     const deadlineMs = settings.current['erasure.deadline.ms'];
     const answers = new Map<number, BrokerUploads>();
@@ -351,6 +354,7 @@ export class ArchiveController implements NodeComponent {
       topics,
       generation: archive?.generation ?? '',
       restoredFrom: archive?.restoredFrom ?? '',
+      awaitsRestore: settings.current['backup.restore.wait'] && isClusterUnused(image),
       pointIntervalMs: settings.current['backup.interval.ms'],
       points: image.points.size,
       lastPointMs: lastWhole?.timeMs ?? 0,

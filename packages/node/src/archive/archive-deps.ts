@@ -7,6 +7,7 @@ import type { TopicSettings } from '@relevo/controller/settings/topic-config';
 import type { LiveNodeSettings } from '../config/live-node-settings.ts';
 import type { ControllerService } from '../controller/controller-service.ts';
 import type { KnownVoters } from '../metadata/known-voters.ts';
+import type { TopicDeletions } from '../controller/topic-deletions.ts';
 import type { NodeDeps } from '../node-deps.ts';
 import type { InterBrokerCalls } from '../peers/inter-broker-calls.ts';
 import type { FolderHistory } from './folder-history.ts';
@@ -23,6 +24,7 @@ export interface ArchiveControllerDeps
     'execute' | 'confirmed' | 'isActive' | 'speculativeImage'
   >;
   readonly brokerCalls: Pick<InterBrokerCalls, 'call' | 'sender'>;
+  readonly deletions: Pick<TopicDeletions, 'sparing'>;
   readonly expiry: ExpiryClock;
   readonly image: () => ClusterImage;
   readonly settings: LiveNodeSettings;

@@ -16,11 +16,8 @@ export interface RemoteOnlyRecords {
   readonly endOffset: number;
 }
 
-/** Lists, for each tiered partition, the offset range that is in the object store but not on the leader's disk. */
-export async function remoteOnlyRecords(
-  deps: ArchiveDeps,
-  isStoreLost: boolean,
-): Promise<RemoteOnlyRecords[]> {
+/** Asks the brokers where their disks' records begin. The keys are `LEADER TOPIC_ID PARTITION`. */
+export async function localLogStarts(deps: ArchiveDeps): Promise<Map<string, number>> {
   const live = [...deps.image().brokers.values()].filter(({ fenced }) => !fenced);
   const localStarts = new Map<string, number>();
   const asked = live.map(async ({ id }) => {
@@ -32,6 +29,15 @@ export async function remoteOnlyRecords(
       localStarts.set(`${id} ${topicId} ${partition}`, offset);
   });
   await Promise.all(asked);
+  return localStarts;
+}
+
+/** Lists, for each tiered partition, the offset range that is in the object store but not on the leader's disk. */
+export async function remoteOnlyRecords(
+  deps: ArchiveDeps,
+  isStoreLost: boolean,
+): Promise<RemoteOnlyRecords[]> {
+  const localStarts = await localLogStarts(deps);
   const { storedTopics, pointers } = deps.image();
   return [...storedTopics.values()].flatMap((topic) =>
     topic.partitions.flatMap(({ leader }, partition) => {

@@ -13,7 +13,7 @@ import {
 import { defined } from '@relevo/base/assert';
 import { checkedUuid } from '@relevo/base/checked-ids';
 import { ApiError } from '@relevo/base/errors';
-import { uuid, uuidFromBytes } from '@relevo/base/ids';
+import { uuidFromBytes } from '@relevo/base/ids';
 import { distinctRacksOf } from '@relevo/base/in-sync';
 import type { Acl } from '@relevo/base/rights';
 import type { RestoreFromPoint, TopicFromRestorePoint } from '@relevo/controller/commands';
@@ -23,6 +23,7 @@ import {
   finalizedFeatureLevel,
 } from '@relevo/controller/cluster/features';
 import type { ClusterImage, LiveTopic } from '@relevo/controller/image';
+import { archivePointerOf } from '@relevo/controller/parts/archive';
 import type { ObjectStoreStateRecord, ArchivePointer } from '@relevo/controller/parts/archive';
 import { ALL_BROKERS } from '@relevo/controller/parts/broker-settings';
 import { unpromotedMirrorTopic } from '@relevo/controller/parts/mirrors';
@@ -48,7 +49,16 @@ import type { ArchiveDeps } from './archive-deps.ts';
 import { buildRestoreFencingRecords, appendRecordsToBackup } from './client-fences.ts';
 import type { RestoreFencingRecords } from './client-fences.ts';
 import { partialRestorePointWarnings } from './partial-points.ts';
+import { localLogStarts } from './reset-plan.ts';
 import { restorableBackups } from './restorable-backups.ts';
+import {
+  chosenPositions,
+  pointTopic,
+  positionsAt,
+  readersAt,
+  revealWithPositions,
+} from './restored-readers.ts';
+import type { PointReader, PointTopic } from './restored-readers.ts';
 import {
   preserveOffsetRetention,
   preserveRecordRetention,
@@ -79,7 +89,15 @@ export interface RestoredTopic {
   readonly bytes: number;
   readonly point: string;
   readonly isInternal: boolean;
+  readonly isRepeat: boolean;
   readonly warnings: readonly string[];
+}
+
+interface TopicRestorePlan {
+  readonly point: string;
+  readonly startOffsets: readonly number[];
+  readonly endOffsets: readonly number[];
+  readonly readers: readonly PointReader[];
 }
 
 export interface RestoredCluster {
@@ -88,6 +106,7 @@ export interface RestoredCluster {
   readonly users: readonly string[];
   readonly acls: readonly Acl[];
   readonly roles: readonly RoleMember[];
+  readonly isRepeat: boolean;
   readonly warnings: readonly string[];
 }
 
@@ -98,19 +117,22 @@ export async function restoreCluster(
   const { catalog, random, logger } = deps;
   const image = deps.image();
   const scope = defined(image.archive, 'the archive of a restore');
-  // If this backup is already restored, report success again: the client may have missed the
-  // response.
-  const isRepeat =
-    scope.restoredFrom !== '' && !request.validateOnly && request.point === scope.restoredFrom;
-  if (!isRepeat) checkClusterEmptyForRestore(image);
+  // The old cluster may have made more points since, so `latest` stays with the restore that is
+  // under way. Once retention applies again, it is more likely meant as a new restore.
+  const isRecent = deps.clock.wallMs() < scope.pausedUntilMs;
+  const underWay = scope.restoringFrom ?? (isRecent ? scope.restoredFrom : '');
+  const wanted = (request.point === LATEST_RESTORE_POINT && underWay) || request.point;
+  const isRepeat = scope.restoredFrom !== '' && wanted === scope.restoredFrom;
+  if (!isRepeat && wanted !== scope.restoringFrom) checkClusterEmptyForRestore(image);
   const writes = !isRepeat && !request.validateOnly;
-  const head = await findRestorePoint(deps, request.point);
+  const head = await findRestorePoint(deps, wanted);
   const { point } = head;
   if (point.generation === scope.generation) {
     const message = `the point ${point.id} is of this cluster: restore single topics, or start an empty cluster`;
     throw new ApiError('INVALID_REQUEST', message);
   }
   const source = await imageAtRestorePoint(deps, head);
+  if (!isRepeat) checkClusterEmptyForRestore(image, { restoredFrom: point.id, source });
   const level = finalizedFeatureLevel(source.features, METADATA_VERSION);
   if (level > finalizedFeatureLevel(image.features, METADATA_VERSION))
     throw new ApiError(
@@ -173,6 +195,7 @@ export async function restoreCluster(
   return {
     point,
     topics,
+    isRepeat,
     warnings,
     users: [...usersOf(source)].filter((user) => !ownUsers.has(user)).sort(),
     acls: [...source.acls.values()],
@@ -182,7 +205,7 @@ export async function restoreCluster(
 
 export async function restoreTopic(
   deps: ArchiveDeps,
-  request: Readonly<Record<'point' | 'topic' | 'newName' | 'topicId', string>> & {
+  request: Readonly<Record<'point' | 'topic' | 'newName' | 'topicId' | 'groups', string>> & {
     readonly closedContexts: readonly string[];
     readonly acceptLoss: boolean;
   },
@@ -190,58 +213,115 @@ export async function restoreTopic(
   const image = deps.image();
   const scope = defined(image.archive, 'the archive of a restore');
   const target = { topicId: checkedUuid(request.topicId), name: request.newName };
-  const isRepeat = image.topicsByName.get(target.name)?.id === target.topicId;
-  if (!isRepeat) checkRestoredTopicIsNew(image, target);
-  for await (const { head, topicId, isErased } of restorePointsWithTopic(deps, request.topic, {
-    id: request.point,
-  })) {
-    if (isErased || (request.point === LATEST_RESTORE_POINT && !isCompleteRestorePoint(head)))
-      continue;
-    const source = await imageAtRestorePoint(deps, head);
-    const topic = defined(source.topicsById.get(uuid(topicId)), 'a topic of a point');
-    if (topic.internal) {
-      const message = `"${topic.name}" is an internal topic: it can only be restored with its cluster`;
-      throw new ApiError('INVALID_TOPIC_EXCEPTION', message);
-    }
-    const context = parseSchemaContextSetting(topic.config.get(SCHEMA_CONTEXT_SETTING)) ?? '';
-    if (!isRepeat && request.closedContexts.includes(context)) {
-      const message = `the copy keeps its schema context, which needs the right "read" on the subjects "${context}${target.name}-key" and "-value": ask an operator for it`;
-      throw new ApiError('SUBJECT_AUTHORIZATION_FAILED', message);
-    }
-    const states = source.topicsByName.get(TRANSACTIONS_TOPIC);
-    const checked = isRepeat ? [] : [topic].concat(states ?? []);
-    const { backups, losses } = await restorableBackups(deps, head, checked, request);
-    const committed = await committingProducerIdsInBackup(
-      deps,
-      backups.filter((one) => one.topicId === states?.id),
-    );
-    const restore = new Restore(deps, scope, head, backups);
-    const { topics, warnings } = preserveRecordRetention(
-      retentionLimitsAtBackup(head, source),
-      [topic],
-      await currentRetentionLimits(deps),
-    );
-    const kept = defined(topics[0], 'the restored topic');
-    const restored = restore.add(
-      kept,
-      { ...target, registry: source },
-      { committed, timeMs: head.point.timeMs },
-    );
-    for (const warning of rackWarnings(deps, [topic]))
-      deps.logger.warn('a topic is restored into too few racks', { topic: target.name, warning });
-    if (!isRepeat) await restore.commit();
-    return {
-      ...restored,
-      warnings: [...partialRestorePointWarnings(head.point), ...losses, ...warnings],
-    };
+  const namesake = image.topicsByName.get(target.name);
+  // The first attempt of this call may have created the topic, which may still be hidden.
+  const isRetry = namesake?.id === target.topicId;
+  const hidden = image.hiddenTopics.get(target.topicId);
+  const isStaged = hidden?.deletion.name === target.name && hidden.history.origin === 'restore';
+  if (request.groups === 'point' && image.deletedTopics.has(target.topicId))
+    throw new ApiError('POLICY_VIOLATION', 'the restore was interrupted and undone: repeat it');
+  if (!isRetry && !isStaged && namesake?.history.origin !== 'restore')
+    checkRestoredTopicIsNew(image, target);
+  const found = await findTopicInPoint(deps, request);
+  const { head, source, topic } = found;
+  const states = source.topicsByName.get(TRANSACTIONS_TOPIC);
+  const checked = namesake ? [] : [topic].concat(states ?? []);
+  const { backups, losses } = await restorableBackups(deps, head, checked, request);
+  const isRepeat =
+    namesake !== undefined && !isRetry && (await isRestoredFrom(deps, namesake, topic, backups));
+  if (namesake && !isRetry && !isRepeat) checkRestoredTopicIsNew(image, target);
+  const context = parseSchemaContextSetting(topic.config.get(SCHEMA_CONTEXT_SETTING)) ?? '';
+  if (!isRetry && request.closedContexts.includes(context)) {
+    const message = `the copy keeps its schema context, which needs the right "read" on the subjects "${context}${target.name}-key" and "-value": ask an operator for it`;
+    throw new ApiError('SUBJECT_AUTHORIZATION_FAILED', message);
   }
-  if (request.point !== LATEST_RESTORE_POINT && !image.points.has(request.point))
+  const positions = isRetry ? undefined : await chosenPositions(deps, request, found);
+  // A topic that came with its positions was revealed, which counts as a second restore.
+  if (positions && namesake?.history.restores.length === 1) checkRestoredTopicIsNew(image, target);
+  const committed = await committingProducerIdsInBackup(
+    deps,
+    backups.filter((one) => one.topicId === states?.id),
+  );
+  const restore = new Restore(deps, scope, head, backups);
+  const { topics, warnings } = preserveRecordRetention(
+    retentionLimitsAtBackup(head, source),
+    [topic],
+    await currentRetentionLimits(deps),
+  );
+  const kept = defined(topics[0], 'the restored topic');
+  const restored = restore.add(
+    kept,
+    { ...target, topicId: namesake?.id ?? target.topicId, registry: source },
+    { committed, timeMs: head.point.timeMs },
+  );
+  for (const warning of rackWarnings(deps, [topic]))
+    deps.logger.warn('a topic is restored into too few racks', { topic: target.name, warning });
+  if (!namesake && !positions) await restore.commit();
+  else if (!namesake && positions)
+    await deps.deletions.sparing(target.topicId, async () => {
+      if (!isStaged) await restore.commit(undefined, { isHidden: true });
+      await revealWithPositions(deps, target, positions);
+    });
+  return {
+    ...restored,
+    isRepeat,
+    warnings: [...partialRestorePointWarnings(head.point), ...losses, ...warnings],
+  };
+}
+
+export async function planTopicRestore(
+  deps: ArchiveDeps,
+  request: Readonly<Record<'point' | 'topic', string>>,
+): Promise<TopicRestorePlan> {
+  const found = await findTopicInPoint(deps, request);
+  const positions = await positionsAt(deps, found);
+  const readers = await readersAt(deps, found, positions);
+  const { starts: startOffsets, ends: endOffsets } = positions;
+  return { point: found.head.point.id, startOffsets, endOffsets, readers };
+}
+
+async function findTopicInPoint(
+  deps: ArchiveDeps,
+  { point, topic: name }: Readonly<Record<'point' | 'topic', string>>,
+): Promise<PointTopic> {
+  const isLatest = point === LATEST_RESTORE_POINT;
+  for await (const { head, topicId, isErased } of restorePointsWithTopic(deps, name, {
+    id: point,
+  })) {
+    if (isErased || (isLatest && !isCompleteRestorePoint(head))) continue;
+    const found = await pointTopic(deps, head, topicId);
+    if (!found.topic.internal) return found;
+    const message = `"${name}" is an internal topic: it can only be restored with its cluster`;
+    throw new ApiError('INVALID_TOPIC_EXCEPTION', message);
+  }
+  if (!isLatest && !deps.image().points.has(point))
     throw restorePointNotFoundError('this cluster has no restore point with that id');
-  const where =
-    request.point === LATEST_RESTORE_POINT
-      ? 'any whole restore point'
-      : `the point ${request.point}`;
-  throw restorePointNotFoundError(`topic "${request.topic}" is not in ${where}`);
+  const where = isLatest ? 'any whole restore point' : `the point ${point}`;
+  throw restorePointNotFoundError(`topic "${name}" is not in ${where}`);
+}
+
+/** Whether `copy` was restored from these backups of `original`, and has lost none of their records since. */
+async function isRestoredFrom(
+  deps: ArchiveDeps,
+  copy: LiveTopic,
+  original: LiveTopic,
+  backups: readonly PartitionBackup[],
+): Promise<boolean> {
+  const fork = topicTimelineOf(copy).ancestors.at(-1);
+  if (fork?.id !== topicTimelineOf(original).id) return false;
+  const localStarts = await localLogStarts(deps);
+  return backups
+    .filter(({ topicId }) => topicId === original.id)
+    .every(({ partition, startOffset, endOffset, manifestEnd }) => {
+      const pointer = archivePointerOf(deps.image(), copy.id, partition);
+      const local = localStarts.get(
+        `${copy.partitions[partition]?.leader} ${copy.id} ${partition}`,
+      );
+      const isWhole =
+        pointer.startOffset <= startOffset &&
+        (local ?? Infinity) <= Math.max(startOffset, manifestEnd);
+      return fork.ends[partition] === endOffset && (pointer.seed !== undefined || isWhole);
+    });
 }
 
 /**
@@ -334,6 +414,7 @@ class Restore {
       bytes,
       point: this.#pointId,
       isInternal: source.internal,
+      isRepeat: false,
       warnings: [],
       partitions: pointers.length,
       replicationFactor: restoredReplicationFactor(this.#deps.image(), source),
@@ -344,7 +425,7 @@ class Restore {
    * Uploads the descriptions of the restored logs, and has the controller create the topics. To
    * restore a whole cluster, pass its backed-up metadata as `source`.
    */
-  async commit(source?: ClusterImage): Promise<void> {
+  async commit(source?: ClusterImage, { isHidden = false } = {}): Promise<void> {
     const { objects, controller, random, image, clock } = this.#deps;
     const command: RestoreFromPoint = {
       kind: 'restoreFromPoint',
@@ -358,6 +439,7 @@ class Restore {
           : 0,
         pausedUntilMs: this.#pausedUntilMs,
       },
+      isHidden,
       seed: Math.floor(random.float() * 2 ** 31),
     };
     if (this.#seeds.length > 0) await objects.put(this.#seeds);

@@ -11,10 +11,11 @@ import {
 import { ApiError, errorMessageOf } from '@relevo/base/errors';
 import { escapeControlCharacters } from '@relevo/base/printable';
 import type { ClusterImage } from '@relevo/controller/image';
-import type { CoordinatorRecord } from '@relevo/coordination/shard';
+import type { CoordinatorLogReplayer } from '@relevo/coordination/carried/mirrored-state-builder';
 import { TransactionTable } from '@relevo/coordination/transactions/transaction-table';
 import { readBatchHeader } from '@relevo/record/batch-header';
 import { DECOMPRESSED_BYTES_MAX } from '@relevo/record/compression';
+import { decodeControlBatch } from '@relevo/record/control-batch';
 import { openRecordCursor } from '@relevo/record/records';
 import { batchesOf } from '@relevo/record/validate';
 import { PointTopicsCodec } from '@relevo/rpc/gen/cluster/archive-objects';
@@ -165,20 +166,27 @@ export const committingProducerIdsInTable = ({ open }: TransactionTable): number
     .filter(({ state }) => state === 'PrepareCommit')
     .map(({ producerId }) => producerId);
 
-/** Replays the backup of a coordinator's log into `state`, skipping transaction markers. */
+/** Replays the backup of a coordinator's log into `state`. */
 export async function replayCoordinatorBackup(
   { objects, codecs }: ArchiveDeps,
   backup: PartitionBackup,
-  state: { replay(record: CoordinatorRecord): void },
+  state: CoordinatorLogReplayer,
 ): Promise<void> {
   for await (const { batches } of readPartitionBackupBatches(objects, backup, backup.startOffset)) {
     for (const { at } of batchesOf(batches)) {
-      const { recordCount, isControl } = readBatchHeader(batches, at);
-      if (recordCount === 0 || isControl) continue;
+      const { recordCount, isControl, producerId, producerEpoch } = readBatchHeader(batches, at);
+      if (recordCount === 0) continue;
+      if (isControl) {
+        const control = decodeControlBatch(batches, at);
+        if (control.type === 'commit' || control.type === 'abort')
+          state.replayMarker?.({ ...control, producerId, producerEpoch, result: control.type });
+        continue;
+      }
       const records = await openRecordCursor(batches, at, codecs, DECOMPRESSED_BYTES_MAX);
       while (records.next()) {
-        const { key, value } = records;
-        if (key !== null) state.replay({ key, value });
+        const { key, value, offset, timestamp: timestampMs } = records;
+        if (key !== null)
+          state.replay({ key, value }, { offset, timestampMs, producerId, producerEpoch });
       }
     }
   }

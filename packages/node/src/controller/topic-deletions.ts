@@ -34,6 +34,7 @@ export class TopicDeletions {
   readonly #deps: TopicDeletionsDeps;
   readonly #policy: DeletedTopicPurgePolicy;
   readonly #purged: Readonly<Record<TopicPurgeCause, Counter>>;
+  readonly #spared = new Set<string>();
   #timer: TimerHandle | undefined;
   #isStopped = false;
 
@@ -124,6 +125,12 @@ export class TopicDeletions {
     });
   }
 
+  /** Keeps a hidden topic from being purged while `work` runs. */
+  async sparing(topicId: string, work: () => Promise<void>): Promise<void> {
+    this.#spared.add(topicId);
+    await work().finally(() => this.#spared.delete(topicId));
+  }
+
   stop(): void {
     this.#isStopped = true;
     this.#timer?.cancel();
@@ -146,7 +153,9 @@ export class TopicDeletions {
       expiryMs: expiry.nowMs(),
       monotonicMs: clock.monotonicMs(),
     };
-    const due = [...this.#policy.due(image(), limits, now)];
+    const due = [...this.#policy.due(image(), limits, now)].filter(
+      ([{ id }]) => !this.#spared.has(id),
+    );
     for (const cause of new Set(due.map(([, why]) => why))) {
       const topics = due.flatMap(([topic, why]) => (why === cause ? [topic] : []));
       while (topics.length > 0) await this.#purge(topics.splice(0, PURGES_PER_BATCH), cause);

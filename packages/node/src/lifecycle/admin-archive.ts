@@ -72,6 +72,10 @@ export class ArchiveAdminRequestForwarder {
     return this.#forward(methods.restoreTopicAt, request);
   }
 
+  planTopicRestore(request: wire.PlanTopicRestoreRequest): Promise<wire.TopicRestorePlan> {
+    return this.#forward(methods.planTopicRestore, request);
+  }
+
   eraseTopic(request: wire.TopicPointsRequest): Promise<wire.TopicPointsResponse> {
     return this.#forward(methods.eraseTopic, request);
   }

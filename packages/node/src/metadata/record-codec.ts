@@ -149,6 +149,8 @@ function bodyOf(record: LogRecord): WireBody {
   switch (record.kind) {
     case 'topicCreation':
       return { case: 'topicCreation', value: { storageName: undefined, ...record } };
+    case 'archiveChange':
+      return { case: 'archiveChange', value: { restoringFrom: undefined, ...record } };
     case 'accessRule':
       return { case: 'accessRule', value: { mirror: undefined, ...record } };
     case 'partitionsCreation': {

@@ -22,6 +22,9 @@ export const backupGrpcRoutes = ({ backups }: BackupGrpcRoutesDeps): RpcRoute[] 
   createRpcRoute(methods.restoreTopicAt, (wanted, context) =>
     backups.restoreTopic(grpcCaller(context), wanted),
   ),
+  createRpcRoute(methods.planTopicRestore, (wanted, context) =>
+    backups.planTopicRestore(grpcCaller(context), wanted),
+  ),
   createRpcRoute(methods.listTopicPoints, ({ topic }, context) =>
     backups.topicPoints(grpcCaller(context), topic),
   ),

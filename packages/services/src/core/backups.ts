@@ -3,6 +3,7 @@
  * audits; the active controller does the work.
  */
 import { checkedUuid } from '@relevo/base/checked-ids';
+import { ApiError } from '@relevo/base/errors';
 import { uuidFromBytes } from '@relevo/base/ids';
 import type { InjectableIoPorts } from '@relevo/base/ports';
 import { forbiddenSchemaContexts } from '@relevo/controller/schemas/contexts';
@@ -105,11 +106,24 @@ export class BackupService {
     request: Omit<RequestOf<'restoreTopicAt'>, 'closedContexts'>,
   ): AnswerOf<'restoreTopicAt'> {
     const { access, admin, random, image } = this.#deps;
-    const { point, topic, acceptLoss } = request;
+    const { topic, groups, acceptLoss } = request;
     const newName = request.newName || topic;
     checkTopicNameLength(topic);
     access.check(caller, 'restoreTopic', 'topic', topic);
     admin.checkCreates(caller, newName);
+    if (!['', 'point', 'none'].includes(groups))
+      throw new ApiError('INVALID_REQUEST', 'groups must be "point" or "none"');
+    if (groups === 'point' && newName !== topic) {
+      const message = 'a restore under another name moves no groups: leave out the option "groups"';
+      throw new ApiError('INVALID_REQUEST', message);
+    }
+    const plan = groups === 'point' ? await this.#controller.planTopicRestore(request) : undefined;
+    for (const { name, offsets } of plan?.readers ?? [])
+      if (offsets.length > 0 && !access.allows(caller, 'commitOffsets', 'group', name)) {
+        const message = `moving the groups and queues of "${topic}" needs the right "read" on each of them: ask an operator for it`;
+        throw new ApiError('GROUP_AUTHORIZATION_FAILED', message);
+      }
+    const point = plan?.point ?? request.point;
     const topicId =
       request.topicId === '' ? uuidFromBytes(random.bytes(16)) : checkedUuid(request.topicId);
     // Only the controller reads the topic's settings in the backup, so it compares the context.
@@ -118,13 +132,14 @@ export class BackupService {
         ? []
         : forbiddenSchemaContexts(image(), newName, subjectReadCheckFor(access, caller));
     const count = access.beginMutation(caller);
-    const details = { point, name: topic, newName, topicId };
+    const details = { point, name: topic, newName, topicId, ...(groups !== '' && { groups }) };
     const restoring = this.#controller
       .restoreTopicAt({
         point,
         topic,
         newName,
         topicId,
+        groups,
         closedContexts: [...closed],
         acceptLoss,
       })
@@ -134,8 +149,29 @@ export class BackupService {
       });
     const restored = await access.audited(caller, 'restoreTopicAt', details, restoring);
     count(restored.partitions);
-    await admin.untilImage(({ topicsById }) => topicsById.has(topicId));
+    await admin.untilImage(({ topicsById }) => topicsById.has(checkedUuid(restored.topicId)));
     return restored;
+  }
+
+  /**
+   * Previews where a point has a topic's groups and queues, which needs the rights of the restore.
+   * Those that the caller may not describe appear as "(hidden)".
+   */
+  async planTopicRestore(
+    caller: Caller,
+    request: RequestOf<'planTopicRestore'>,
+  ): AnswerOf<'planTopicRestore'> {
+    const { access, admin } = this.#deps;
+    checkTopicNameLength(request.topic);
+    access.check(caller, 'restoreTopic', 'topic', request.topic);
+    admin.checkCreates(caller, request.topic);
+    const plan = await this.#controller.planTopicRestore(request);
+    const readers = plan.readers.map((reader) =>
+      access.allows(caller, 'fetchOffsets', 'group', reader.name)
+        ? reader
+        : { name: '(hidden)', isQueue: false, offsets: [] },
+    );
+    return { ...plan, readers };
   }
 
   /** Lists the backups that still hold records of a permanently deleted topic. Needs permission to delete the topic. */

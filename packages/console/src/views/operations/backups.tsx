@@ -1,16 +1,18 @@
 import type { HttpRouteOutput } from '@relevo/http-api/api';
 import type { VNode } from 'preact';
+import { useState } from 'preact/hooks';
 import { callApi } from '../../api/call.ts';
 import { clusterRight } from '../../api/rights.ts';
 import { useQuery } from '../../api/use-query.ts';
 import { DialogButton, Dialog } from '../../components/dialog.tsx';
-import { Field, type FormFields } from '../../components/fields.tsx';
+import { Field, Select, type FormFields } from '../../components/fields.tsx';
 import { Card, Stats } from '../../components/layout.tsx';
 import { EmptyState, WhenLoaded, Notice } from '../../components/states.tsx';
 import { Table } from '../../components/table.tsx';
 import { formatBytes, formatDuration, plural, sum, formatTime } from '../../lib/format.ts';
 
 type Status = HttpRouteOutput<'describeArchive'>;
+type Plan = HttpRouteOutput<'planTopicRestore'>;
 
 /** Restore points are refreshed rarely, because each listing costs requests to the object store. */
 const LIST_EVERY_MS = 60_000;
@@ -141,16 +143,53 @@ function CreatePoint(): VNode {
 }
 
 function RestoreTopic({ point }: { point: string }): VNode {
-  const run = async (fields: FormFields): Promise<string> => {
+  const [shown, setShown] = useState<{ topic: string; plan: Plan } | undefined>(undefined);
+  const run = async (fields: FormFields): Promise<string | undefined> => {
     const topic = fields('topic');
-    const restored = await callApi('restoreTopicAt', { point, topic, as: fields('name') || topic });
+    const as = fields('name') || topic;
+    if (as === topic && shown === undefined) {
+      const plan = await callApi('planTopicRestore', { point, topic });
+      if (plan.readers.length > 0) return void setShown({ topic, plan });
+    }
+    const groups = (['point', 'none'] as const).find((one) => one === fields('groups'));
+    const restored = await callApi('restoreTopicAt', { point, topic, as, groups });
     return `Restoring ${restored.topic}.`;
   };
+  const onEdit = (fields: FormFields): void => {
+    if (fields('topic') !== shown?.topic || !['', shown.topic].includes(fields('name')))
+      setShown(undefined);
+  };
   return (
-    <Dialog title="Restore a topic" verb="Restore" run={run}>
-      <p>A new topic gets the records and settings as of {point}, without group offsets.</p>
+    <Dialog title="Restore a topic" verb="Restore" run={run} onEdit={onEdit}>
+      <p>A new topic gets the records and settings as of {point}.</p>
       <Field label="Topic" name="topic" required />
       <Field label="New name" name="name" hint="Needed while the old name is taken." />
+      {shown && <Readers {...shown.plan} />}
     </Dialog>
+  );
+}
+
+function Readers({ readers, endOffsets }: Plan): VNode {
+  return (
+    <div class="preview stack" tabIndex={-1}>
+      <p>The partitions end at {endOffsets.join(', ')}. The point has these offsets:</p>
+      <ul>
+        {readers.map(({ name, isQueue, offsets }) => (
+          <li>
+            {isQueue ? 'Queue' : 'Group'} <code>{name}</code>:{' '}
+            {offsets.map((offset) => (offset < 0 ? 'none' : offset)).join(', ') || 'none'}
+          </li>
+        ))}
+      </ul>
+      <Select
+        label="Groups and queues"
+        name="groups"
+        options={[
+          ['', 'Choose where they go on'],
+          ['point', 'At the point: they repeat what they have done since'],
+          ['none', 'Anew: they skip or repeat records'],
+        ]}
+      />
+    </div>
   );
 }

@@ -267,6 +267,8 @@ export interface DescribeArchiveResponse {
    * Why nothing is deleted in the folder: another cluster may have this one's identity. It is also among `problems`.
    */
   readonly dispute: string;
+  /** The cluster serves no client until it is restored, because of `backup.restore.wait`. */
+  readonly awaitsRestore: boolean;
 }
 
 /** Creates a DescribeArchiveResponse. Missing fields get proto3's default. */
@@ -282,6 +284,7 @@ export const describeArchiveResponse = (
   topics: init.topics ?? [],
   restoredFrom: init.restoredFrom ?? '',
   dispute: init.dispute ?? '',
+  awaitsRestore: init.awaitsRestore ?? false,
 });
 
 export const DescribeArchiveResponseCodec: MessageCodec<DescribeArchiveResponse> = messageCodec(
@@ -302,6 +305,7 @@ function sizeDescribeArchiveResponse(message: DescribeArchiveResponse, encoder: 
     size += 1 + encoder.close(encoder.open(), sizeTopicArchive(item, encoder));
   if (message.restoredFrom !== '') size += 1 + encoder.stringSize(message.restoredFrom);
   if (message.dispute !== '') size += 1 + encoder.stringSize(message.dispute);
+  if (message.awaitsRestore) size += 1 + 1;
   return size;
 }
 
@@ -343,6 +347,10 @@ function writeDescribeArchiveResponse(message: DescribeArchiveResponse, encoder:
     encoder.byte(74);
     encoder.string(message.dispute);
   }
+  if (message.awaitsRestore) {
+    encoder.byte(80);
+    encoder.bool(message.awaitsRestore);
+  }
 }
 
 function readDescribeArchiveResponse(decoder: Decoder, end: number): DescribeArchiveResponse {
@@ -355,6 +363,7 @@ function readDescribeArchiveResponse(decoder: Decoder, end: number): DescribeArc
   const topics: TopicArchive[] = [];
   let restoredFrom: string = '';
   let dispute: string = '';
+  let awaitsRestore: boolean = false;
   while (decoder.at < end) {
     const tag = decoder.uint32();
     switch (tag) {
@@ -385,6 +394,9 @@ function readDescribeArchiveResponse(decoder: Decoder, end: number): DescribeArc
       case 74:
         dispute = decoder.string();
         break;
+      case 80:
+        awaitsRestore = decoder.bool();
+        break;
       default:
         decoder.skip(tag);
     }
@@ -400,6 +412,7 @@ function readDescribeArchiveResponse(decoder: Decoder, end: number): DescribeArc
     topics,
     restoredFrom,
     dispute,
+    awaitsRestore,
   };
 }
 
@@ -905,6 +918,10 @@ export interface RestoreClusterResponse {
   readonly roles: readonly RoleMembership[];
   /** What differs from the point. */
   readonly warnings: readonly string[];
+  /**
+   * An earlier call has restored this point, so this one changes nothing. The partitions may still be loading.
+   */
+  readonly isRepeat: boolean;
 }
 
 /** Creates a RestoreClusterResponse. Missing fields get proto3's default. */
@@ -917,6 +934,7 @@ export const restoreClusterResponse = (
   acls: init.acls ?? [],
   roles: init.roles ?? [],
   warnings: init.warnings ?? [],
+  isRepeat: init.isRepeat ?? false,
 });
 
 export const RestoreClusterResponseCodec: MessageCodec<RestoreClusterResponse> = messageCodec(
@@ -937,6 +955,7 @@ function sizeRestoreClusterResponse(message: RestoreClusterResponse, encoder: En
   for (const item of message.roles)
     size += 1 + encoder.close(encoder.open(), RoleMembershipCodec.size(item, encoder));
   for (const item of message.warnings) size += 1 + encoder.stringSize(item);
+  if (message.isRepeat) size += 1 + 1;
   return size;
 }
 
@@ -969,6 +988,10 @@ function writeRestoreClusterResponse(message: RestoreClusterResponse, encoder: E
     encoder.byte(50);
     encoder.string(item);
   }
+  if (message.isRepeat) {
+    encoder.byte(56);
+    encoder.bool(message.isRepeat);
+  }
 }
 
 function readRestoreClusterResponse(decoder: Decoder, end: number): RestoreClusterResponse {
@@ -978,6 +1001,7 @@ function readRestoreClusterResponse(decoder: Decoder, end: number): RestoreClust
   const acls: AclRule[] = [];
   const roles: RoleMembership[] = [];
   const warnings: string[] = [];
+  let isRepeat: boolean = false;
   while (decoder.at < end) {
     const tag = decoder.uint32();
     switch (tag) {
@@ -999,12 +1023,15 @@ function readRestoreClusterResponse(decoder: Decoder, end: number): RestoreClust
       case 50:
         warnings.push(decoder.string());
         break;
+      case 56:
+        isRepeat = decoder.bool();
+        break;
       default:
         decoder.skip(tag);
     }
   }
   decoder.close(end);
-  return { point, topics, users, acls, roles, warnings };
+  return { point, topics, users, acls, roles, warnings, isRepeat };
 }
 
 export interface RestoreTopicAtRequest {
@@ -1021,6 +1048,11 @@ export interface RestoreTopicAtRequest {
    */
   readonly closedContexts: readonly string[];
   /**
+   * Where the topic's groups and queues go on. `point`: where the point has them, which needs the same name and
+   * metadata.version 23. `none`: each starts anew. Empty: POLICY_VIOLATION under the same name, if it has any.
+   */
+  readonly groups: string;
+  /**
    * Restore the rest, if objects of the point are missing from the store. Otherwise that is a POLICY_VIOLATION.
    */
   readonly acceptLoss: boolean;
@@ -1035,6 +1067,7 @@ export const restoreTopicAtRequest = (
   newName: init.newName ?? '',
   topicId: init.topicId ?? '',
   closedContexts: init.closedContexts ?? [],
+  groups: init.groups ?? '',
   acceptLoss: init.acceptLoss ?? false,
 });
 
@@ -1051,6 +1084,7 @@ function sizeRestoreTopicAtRequest(message: RestoreTopicAtRequest, encoder: Enco
   if (message.newName !== '') size += 1 + encoder.stringSize(message.newName);
   if (message.topicId !== '') size += 1 + encoder.stringSize(message.topicId);
   for (const item of message.closedContexts) size += 1 + encoder.stringSize(item);
+  if (message.groups !== '') size += 1 + encoder.stringSize(message.groups);
   if (message.acceptLoss) size += 1 + 1;
   return size;
 }
@@ -1076,6 +1110,10 @@ function writeRestoreTopicAtRequest(message: RestoreTopicAtRequest, encoder: Enc
     encoder.byte(42);
     encoder.string(item);
   }
+  if (message.groups !== '') {
+    encoder.byte(50);
+    encoder.string(message.groups);
+  }
   if (message.acceptLoss) {
     encoder.byte(120);
     encoder.bool(message.acceptLoss);
@@ -1088,6 +1126,7 @@ function readRestoreTopicAtRequest(decoder: Decoder, end: number): RestoreTopicA
   let newName: string = '';
   let topicId: string = '';
   const closedContexts: string[] = [];
+  let groups: string = '';
   let acceptLoss: boolean = false;
   while (decoder.at < end) {
     const tag = decoder.uint32();
@@ -1107,6 +1146,9 @@ function readRestoreTopicAtRequest(decoder: Decoder, end: number): RestoreTopicA
       case 42:
         closedContexts.push(decoder.string());
         break;
+      case 50:
+        groups = decoder.string();
+        break;
       case 120:
         acceptLoss = decoder.bool();
         break;
@@ -1115,7 +1157,243 @@ function readRestoreTopicAtRequest(decoder: Decoder, end: number): RestoreTopicA
     }
   }
   decoder.close(end);
-  return { point, topic, newName, topicId, closedContexts, acceptLoss };
+  return { point, topic, newName, topicId, closedContexts, groups, acceptLoss };
+}
+
+export interface PlanTopicRestoreRequest {
+  /** As in RestoreTopicAtRequest. */
+  readonly point: string;
+  readonly topic: string;
+}
+
+/** Creates a PlanTopicRestoreRequest. Missing fields get proto3's default. */
+export const planTopicRestoreRequest = (
+  init: Partial<PlanTopicRestoreRequest> = {},
+): PlanTopicRestoreRequest => ({
+  point: init.point ?? '',
+  topic: init.topic ?? '',
+});
+
+export const PlanTopicRestoreRequestCodec: MessageCodec<PlanTopicRestoreRequest> = messageCodec(
+  sizePlanTopicRestoreRequest,
+  writePlanTopicRestoreRequest,
+  readPlanTopicRestoreRequest,
+);
+
+function sizePlanTopicRestoreRequest(message: PlanTopicRestoreRequest, encoder: Encoder): number {
+  let size = 0;
+  if (message.point !== '') size += 1 + encoder.stringSize(message.point);
+  if (message.topic !== '') size += 1 + encoder.stringSize(message.topic);
+  return size;
+}
+
+function writePlanTopicRestoreRequest(message: PlanTopicRestoreRequest, encoder: Encoder): void {
+  if (message.point !== '') {
+    encoder.byte(10);
+    encoder.string(message.point);
+  }
+  if (message.topic !== '') {
+    encoder.byte(18);
+    encoder.string(message.topic);
+  }
+}
+
+function readPlanTopicRestoreRequest(decoder: Decoder, end: number): PlanTopicRestoreRequest {
+  let point: string = '';
+  let topic: string = '';
+  while (decoder.at < end) {
+    const tag = decoder.uint32();
+    switch (tag) {
+      case 10:
+        point = decoder.string();
+        break;
+      case 18:
+        topic = decoder.string();
+        break;
+      default:
+        decoder.skip(tag);
+    }
+  }
+  decoder.close(end);
+  return { point, topic };
+}
+
+export interface TopicRestorePlan {
+  readonly point: string;
+  /** By partition. */
+  readonly startOffsets: readonly number[];
+  readonly endOffsets: readonly number[];
+  readonly readers: readonly PointReader[];
+}
+
+/** Creates a TopicRestorePlan. Missing fields get proto3's default. */
+export const topicRestorePlan = (init: Partial<TopicRestorePlan> = {}): TopicRestorePlan => ({
+  point: init.point ?? '',
+  startOffsets: init.startOffsets ?? [],
+  endOffsets: init.endOffsets ?? [],
+  readers: init.readers ?? [],
+});
+
+export const TopicRestorePlanCodec: MessageCodec<TopicRestorePlan> = messageCodec(
+  sizeTopicRestorePlan,
+  writeTopicRestorePlan,
+  readTopicRestorePlan,
+);
+
+function sizeTopicRestorePlan(message: TopicRestorePlan, encoder: Encoder): number {
+  let size = 0;
+  if (message.point !== '') size += 1 + encoder.stringSize(message.point);
+  if (message.startOffsets.length > 0) {
+    const place = encoder.open();
+    let packed = 0;
+    for (const item of message.startOffsets) packed += int64Size(item);
+    size += 1 + encoder.close(place, packed);
+  }
+  if (message.endOffsets.length > 0) {
+    const place = encoder.open();
+    let packed = 0;
+    for (const item of message.endOffsets) packed += int64Size(item);
+    size += 1 + encoder.close(place, packed);
+  }
+  for (const item of message.readers)
+    size += 1 + encoder.close(encoder.open(), sizePointReader(item, encoder));
+  return size;
+}
+
+function writeTopicRestorePlan(message: TopicRestorePlan, encoder: Encoder): void {
+  if (message.point !== '') {
+    encoder.byte(10);
+    encoder.string(message.point);
+  }
+  if (message.startOffsets.length > 0) {
+    encoder.byte(18);
+    encoder.nested();
+    for (const item of message.startOffsets) encoder.int64(item);
+  }
+  if (message.endOffsets.length > 0) {
+    encoder.byte(26);
+    encoder.nested();
+    for (const item of message.endOffsets) encoder.int64(item);
+  }
+  for (const item of message.readers) {
+    encoder.byte(34);
+    encoder.nested();
+    writePointReader(item, encoder);
+  }
+}
+
+function readTopicRestorePlan(decoder: Decoder, end: number): TopicRestorePlan {
+  let point: string = '';
+  const startOffsets: number[] = [];
+  const endOffsets: number[] = [];
+  const readers: PointReader[] = [];
+  while (decoder.at < end) {
+    const tag = decoder.uint32();
+    switch (tag) {
+      case 10:
+        point = decoder.string();
+        break;
+      case 16:
+        startOffsets.push(decoder.int64());
+        break;
+      case 18:
+        for (const packed = decoder.end(); decoder.at < packed;) startOffsets.push(decoder.int64());
+        break;
+      case 24:
+        endOffsets.push(decoder.int64());
+        break;
+      case 26:
+        for (const packed = decoder.end(); decoder.at < packed;) endOffsets.push(decoder.int64());
+        break;
+      case 34:
+        readers.push(readPointReader(decoder, decoder.end()));
+        break;
+      default:
+        decoder.skip(tag);
+    }
+  }
+  decoder.close(end);
+  return { point, startOffsets, endOffsets, readers };
+}
+
+/** A group or queue at a restore point. */
+export interface PointReader {
+  /** `(hidden)`: the caller may not describe it. */
+  readonly name: string;
+  readonly isQueue: boolean;
+  /**
+   * By partition, the committed offset or the first unfinished job; -1: it has none there. Empty: it came after the point.
+   */
+  readonly offsets: readonly number[];
+}
+
+/** Creates a PointReader. Missing fields get proto3's default. */
+export const pointReader = (init: Partial<PointReader> = {}): PointReader => ({
+  name: init.name ?? '',
+  isQueue: init.isQueue ?? false,
+  offsets: init.offsets ?? [],
+});
+
+export const PointReaderCodec: MessageCodec<PointReader> = messageCodec(
+  sizePointReader,
+  writePointReader,
+  readPointReader,
+);
+
+function sizePointReader(message: PointReader, encoder: Encoder): number {
+  let size = 0;
+  if (message.name !== '') size += 1 + encoder.stringSize(message.name);
+  if (message.isQueue) size += 1 + 1;
+  if (message.offsets.length > 0) {
+    const place = encoder.open();
+    let packed = 0;
+    for (const item of message.offsets) packed += sint64Size(item);
+    size += 1 + encoder.close(place, packed);
+  }
+  return size;
+}
+
+function writePointReader(message: PointReader, encoder: Encoder): void {
+  if (message.name !== '') {
+    encoder.byte(10);
+    encoder.string(message.name);
+  }
+  if (message.isQueue) {
+    encoder.byte(16);
+    encoder.bool(message.isQueue);
+  }
+  if (message.offsets.length > 0) {
+    encoder.byte(26);
+    encoder.nested();
+    for (const item of message.offsets) encoder.sint64(item);
+  }
+}
+
+function readPointReader(decoder: Decoder, end: number): PointReader {
+  let name: string = '';
+  let isQueue: boolean = false;
+  const offsets: number[] = [];
+  while (decoder.at < end) {
+    const tag = decoder.uint32();
+    switch (tag) {
+      case 10:
+        name = decoder.string();
+        break;
+      case 16:
+        isQueue = decoder.bool();
+        break;
+      case 24:
+        offsets.push(decoder.sint64());
+        break;
+      case 26:
+        for (const packed = decoder.end(); decoder.at < packed;) offsets.push(decoder.sint64());
+        break;
+      default:
+        decoder.skip(tag);
+    }
+  }
+  decoder.close(end);
+  return { name, isQueue, offsets };
 }
 
 export interface RestoredPointTopic {
@@ -1128,6 +1406,10 @@ export interface RestoredPointTopic {
   readonly isInternal: boolean;
   /** Only from RestoreTopicAt: about its retention, or a partial point. */
   readonly warnings: readonly string[];
+  /**
+   * Only from RestoreTopicAt: an earlier call has restored the same records under this name, so this one changes nothing.
+   */
+  readonly isRepeat: boolean;
 }
 
 /** Creates a RestoredPointTopic. Missing fields get proto3's default. */
@@ -1140,6 +1422,7 @@ export const restoredPointTopic = (init: Partial<RestoredPointTopic> = {}): Rest
   point: init.point ?? '',
   isInternal: init.isInternal ?? false,
   warnings: init.warnings ?? [],
+  isRepeat: init.isRepeat ?? false,
 });
 
 export const RestoredPointTopicCodec: MessageCodec<RestoredPointTopic> = messageCodec(
@@ -1158,6 +1441,7 @@ function sizeRestoredPointTopic(message: RestoredPointTopic, encoder: Encoder): 
   if (message.point !== '') size += 1 + encoder.stringSize(message.point);
   if (message.isInternal) size += 1 + 1;
   for (const item of message.warnings) size += 1 + encoder.stringSize(item);
+  if (message.isRepeat) size += 1 + 1;
   return size;
 }
 
@@ -1194,6 +1478,10 @@ function writeRestoredPointTopic(message: RestoredPointTopic, encoder: Encoder):
     encoder.byte(66);
     encoder.string(item);
   }
+  if (message.isRepeat) {
+    encoder.byte(72);
+    encoder.bool(message.isRepeat);
+  }
 }
 
 function readRestoredPointTopic(decoder: Decoder, end: number): RestoredPointTopic {
@@ -1205,6 +1493,7 @@ function readRestoredPointTopic(decoder: Decoder, end: number): RestoredPointTop
   let point: string = '';
   let isInternal: boolean = false;
   const warnings: string[] = [];
+  let isRepeat: boolean = false;
   while (decoder.at < end) {
     const tag = decoder.uint32();
     switch (tag) {
@@ -1232,12 +1521,25 @@ function readRestoredPointTopic(decoder: Decoder, end: number): RestoredPointTop
       case 66:
         warnings.push(decoder.string());
         break;
+      case 72:
+        isRepeat = decoder.bool();
+        break;
       default:
         decoder.skip(tag);
     }
   }
   decoder.close(end);
-  return { topic, topicId, partitions, replicationFactor, bytes, point, isInternal, warnings };
+  return {
+    topic,
+    topicId,
+    partitions,
+    replicationFactor,
+    bytes,
+    point,
+    isInternal,
+    warnings,
+    isRepeat,
+  };
 }
 
 export interface TopicPointsRequest {
@@ -1288,6 +1590,8 @@ export interface TopicPointsResponse {
   readonly points: readonly RestorePoint[];
   /** From EraseTopic: what stays, because a restored cluster or topic uses it. */
   readonly warnings: readonly string[];
+  /** The points did hold such a topic, but it was erased from them before this call. */
+  readonly isRepeat: boolean;
 }
 
 /** Creates a TopicPointsResponse. Missing fields get proto3's default. */
@@ -1296,6 +1600,7 @@ export const topicPointsResponse = (
 ): TopicPointsResponse => ({
   points: init.points ?? [],
   warnings: init.warnings ?? [],
+  isRepeat: init.isRepeat ?? false,
 });
 
 export const TopicPointsResponseCodec: MessageCodec<TopicPointsResponse> = messageCodec(
@@ -1309,6 +1614,7 @@ function sizeTopicPointsResponse(message: TopicPointsResponse, encoder: Encoder)
   for (const item of message.points)
     size += 1 + encoder.close(encoder.open(), sizeRestorePoint(item, encoder));
   for (const item of message.warnings) size += 1 + encoder.stringSize(item);
+  if (message.isRepeat) size += 1 + 1;
   return size;
 }
 
@@ -1322,11 +1628,16 @@ function writeTopicPointsResponse(message: TopicPointsResponse, encoder: Encoder
     encoder.byte(18);
     encoder.string(item);
   }
+  if (message.isRepeat) {
+    encoder.byte(24);
+    encoder.bool(message.isRepeat);
+  }
 }
 
 function readTopicPointsResponse(decoder: Decoder, end: number): TopicPointsResponse {
   const points: RestorePoint[] = [];
   const warnings: string[] = [];
+  let isRepeat: boolean = false;
   while (decoder.at < end) {
     const tag = decoder.uint32();
     switch (tag) {
@@ -1336,12 +1647,15 @@ function readTopicPointsResponse(decoder: Decoder, end: number): TopicPointsResp
       case 18:
         warnings.push(decoder.string());
         break;
+      case 24:
+        isRepeat = decoder.bool();
+        break;
       default:
         decoder.skip(tag);
     }
   }
   decoder.close(end);
-  return { points, warnings };
+  return { points, warnings, isRepeat };
 }
 
 export interface ResetArchiveRequest {
@@ -2058,12 +2372,17 @@ export interface BackupsService {
   readonly verifyPoint: Method<VerifyPointRequest, VerifyPointResponse, 'unary'>;
   /**
    * Into a cluster without topics. Answers when the metadata is restored; see `TopicArchive.restoring_partitions`.
+   * If it is repeated, it goes on with an interrupted restore, or answers with `is_repeat`.
    */
   readonly restoreCluster: Method<RestoreClusterRequest, RestoreClusterResponse, 'unary'>;
   /**
    * Creates a topic with what another one had at a point of this cluster. Answers like RestoreCluster.
    */
   readonly restoreTopicAt: Method<RestoreTopicAtRequest, RestoredPointTopic, 'unary'>;
+  /**
+   * Where a point has the groups and queues of a topic. It changes nothing, and also works while the topic exists.
+   */
+  readonly planTopicRestore: Method<PlanTopicRestoreRequest, TopicRestorePlan, 'unary'>;
   /** The points of this cluster that hold a purged topic with this name. */
   readonly listTopicPoints: Method<TopicPointsRequest, TopicPointsResponse, 'unary'>;
   /**
@@ -2132,6 +2451,13 @@ export const BackupsService: BackupsService = {
     audience: 'client',
     request: fromClients(RestoreTopicAtRequestCodec),
     response: RestoredPointTopicCodec,
+  },
+  planTopicRestore: {
+    path: '/relevo.client.v1.Backups/PlanTopicRestore',
+    kind: 'unary',
+    audience: 'client',
+    request: fromClients(PlanTopicRestoreRequestCodec),
+    response: TopicRestorePlanCodec,
   },
   listTopicPoints: {
     path: '/relevo.client.v1.Backups/ListTopicPoints',

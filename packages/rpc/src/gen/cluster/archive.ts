@@ -35,6 +35,8 @@ import {
   PlanResetRequestCodec,
   type PlanResetResponse,
   PlanResetResponseCodec,
+  type PlanTopicRestoreRequest,
+  PlanTopicRestoreRequestCodec,
   type ReleaseFolderRequest,
   ReleaseFolderRequestCodec,
   type ReleaseFolderResponse,
@@ -57,6 +59,8 @@ import {
   TopicPointsRequestCodec,
   type TopicPointsResponse,
   TopicPointsResponseCodec,
+  type TopicRestorePlan,
+  TopicRestorePlanCodec,
   type VerifyPointRequest,
   VerifyPointRequestCodec,
   type VerifyPointResponse,
@@ -753,6 +757,7 @@ export interface ArchiveControllerService {
   readonly restoreCluster: Method<RestoreClusterRequest, RestoreClusterResponse, 'unary'>;
   /** Needs `new_name` and `topic_id`. */
   readonly restoreTopicAt: Method<RestoreTopicAtRequest, RestoredPointTopic, 'unary'>;
+  readonly planTopicRestore: Method<PlanTopicRestoreRequest, TopicRestorePlan, 'unary'>;
   readonly listTopicPoints: Method<TopicPointsRequest, TopicPointsResponse, 'unary'>;
   readonly eraseTopic: Method<TopicPointsRequest, TopicPointsResponse, 'unary'>;
   readonly resetArchive: Method<ResetArchiveRequest, ResetArchiveResponse, 'unary'>;
@@ -817,6 +822,13 @@ export const ArchiveControllerService: ArchiveControllerService = {
     audience: 'cluster',
     request: RestoreTopicAtRequestCodec,
     response: RestoredPointTopicCodec,
+  },
+  planTopicRestore: {
+    path: '/relevo.cluster.v1.ArchiveController/PlanTopicRestore',
+    kind: 'unary',
+    audience: 'cluster',
+    request: PlanTopicRestoreRequestCodec,
+    response: TopicRestorePlanCodec,
   },
   listTopicPoints: {
     path: '/relevo.cluster.v1.ArchiveController/ListTopicPoints',

@@ -3754,6 +3754,8 @@ export interface ArchiveChange {
   readonly versionBase: number;
   /** Needs metadata.version 17. */
   readonly firstProducerSerial: number;
+  /** Needs metadata.version 23. */
+  readonly restoringFrom: string | undefined;
 }
 
 /** Creates a ArchiveChange. Missing fields get proto3's default. */
@@ -3765,6 +3767,7 @@ export const archiveChange = (init: Partial<ArchiveChange> = {}): ArchiveChange 
   pausedUntilMs: init.pausedUntilMs ?? 0,
   versionBase: init.versionBase ?? 0,
   firstProducerSerial: init.firstProducerSerial ?? 0,
+  restoringFrom: init.restoringFrom,
 });
 
 export const ArchiveChangeCodec: MessageCodec<ArchiveChange> = messageCodec(
@@ -3782,6 +3785,7 @@ function sizeArchiveChange(message: ArchiveChange, encoder: Encoder): number {
   if (message.pausedUntilMs !== 0) size += 1 + int64Size(message.pausedUntilMs);
   if (message.versionBase !== 0) size += 1 + int64Size(message.versionBase);
   if (message.firstProducerSerial !== 0) size += 1 + int64Size(message.firstProducerSerial);
+  if (message.restoringFrom !== undefined) size += 1 + encoder.stringSize(message.restoringFrom);
   return size;
 }
 
@@ -3814,6 +3818,10 @@ function writeArchiveChange(message: ArchiveChange, encoder: Encoder): void {
     encoder.byte(56);
     encoder.int64(message.firstProducerSerial);
   }
+  if (message.restoringFrom !== undefined) {
+    encoder.byte(122);
+    encoder.string(message.restoringFrom);
+  }
 }
 
 function readArchiveChange(decoder: Decoder, end: number): ArchiveChange {
@@ -3824,6 +3832,7 @@ function readArchiveChange(decoder: Decoder, end: number): ArchiveChange {
   let pausedUntilMs: number = 0;
   let versionBase: number = 0;
   let firstProducerSerial: number = 0;
+  let restoringFrom: string | undefined = undefined;
   while (decoder.at < end) {
     const tag = decoder.uint32();
     switch (tag) {
@@ -3848,6 +3857,9 @@ function readArchiveChange(decoder: Decoder, end: number): ArchiveChange {
       case 56:
         firstProducerSerial = decoder.int64();
         break;
+      case 122:
+        restoringFrom = decoder.string();
+        break;
       default:
         decoder.skip(tag);
     }
@@ -3861,6 +3873,7 @@ function readArchiveChange(decoder: Decoder, end: number): ArchiveChange {
     pausedUntilMs,
     versionBase,
     firstProducerSerial,
+    restoringFrom,
   };
 }
 

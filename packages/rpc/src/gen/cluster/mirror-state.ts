@@ -133,6 +133,9 @@ export interface StateScope {
   readonly mirror: string;
   /** Nothing changes unless the mirror still has this change id, and the topics this phase. */
   readonly changeId: string;
+  /**
+   * `restoring` has no mirror: it is for the hidden topics of a restore, and needs metadata.version 23.
+   */
   readonly phase: string;
   readonly topics: readonly TopicBounds[];
   readonly groups: readonly string[];
