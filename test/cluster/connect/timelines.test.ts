@@ -421,6 +421,34 @@ describe('a restore', () => {
     await reaches(original.ids, range(0, 3));
   });
 
+  test('of an input alone stops its application until that is accepted', async () => {
+    const [{ admin }, topic] = [lost.relevo, 'input'];
+    await count(lost, topic, [1], 1);
+    const point = await admin.backups.create();
+    await count(lost, topic, [2], 2);
+    await admin.deleteTopic(topic);
+    await admin.backups.restoreTopic(point.id, { topic, groups: 'point' });
+    await expect(count(lost, topic, [3], 3)).rejects.toThrow('at one moment');
+    await count(lost, topic, [4], 4, {
+      acceptFork: (await admin.describeTopic(topic)).timeline.id,
+    });
+  });
+
+  test('of a topic under its name lets its sink go on without a gap or a repetition', async () => {
+    const [{ admin }, topic] = [lost.relevo, 'sunk'];
+    const { document, ids } = fileTarget(topic);
+    await lost.write(topic, orders(0, 2));
+    const worker = await lost.start(document);
+    await reaches(ids, range(0, 2));
+    await worker.stop();
+    await lost.write(topic, orders(2, 4));
+    const point = await admin.backups.create();
+    await admin.deleteTopic(topic);
+    await admin.backups.restoreTopic(point.id, { topic, groups: 'point' });
+    await lost.start(document);
+    await reaches(ids, range(0, 4));
+  });
+
   test('of a changelog alone stops its application until the fork is accepted', async () => {
     const [{ admin }, topic] = [lost.relevo, 'part.all.changelog'];
     await count(lost, 'part', [1], 1);

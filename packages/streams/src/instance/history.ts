@@ -32,8 +32,15 @@ export function topicDiscontinuityProblems(
   );
   if (replaced.length > 0)
     return replaced.map(({ topic }) => `"${topic}" was deleted and created again: use another id`);
-  const moved = topics.find(({ topic, forks }) => internalTopics.includes(topic) && forks?.length);
-  // No check is needed if no internal topic was failed over or restored, or if the user accepts it.
+  const forked = topics.filter(({ forks }) => forks?.length);
+  // An input that was restored alone has a new id. Its offsets have gone back, but the state has not.
+  const isRestoredInput = ({ topic, topicId }: DescribedTopic): boolean =>
+    internalTopics.length > 0 &&
+    bound.includes(topic) &&
+    topicIds.some(([name, id]) => name === topic && id !== topicId);
+  const moved =
+    forked.find(({ topic }) => internalTopics.includes(topic)) ?? forked.find(isRestoredInput);
+  // No check is needed if neither the state nor its input has gone back, or if the user accepts it.
   if (moved === undefined || moved.timeline.id === settings.acceptFork) return [];
   const unfit = topics.filter(({ topic, forks = [] }) =>
     forks.length === 0
