@@ -5,9 +5,9 @@
  */
 import { randomUUID } from 'node:crypto';
 import { once, setMaxListeners } from 'node:events';
-import { mkdtempSync, rmSync } from 'node:fs';
+import { lstatSync, mkdtempSync, readdirSync, rmSync } from 'node:fs';
 import { createServer, type AddressInfo } from 'node:net';
-import { tmpdir } from 'node:os';
+import { hostname, tmpdir } from 'node:os';
 import { join, resolve } from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { defined } from '@relevo/base/assert';
@@ -24,6 +24,7 @@ import { createNode } from '@relevo/server/node';
 import type { BrokerParts, Node } from '@relevo/server/node-types';
 import type { ProcessHost } from '../context.ts';
 import { CommandError, EXIT_CODES } from '../exit-codes.ts';
+import { isAlive } from '../local-cluster/layout.ts';
 import { createOwnerOnlyFileIfAbsent } from '../local-cluster/secret-file.ts';
 import type { CliKeyValueSettings } from '../setting-options.ts';
 import { copyOnWriteObjectStore } from './overlay-store.ts';
@@ -70,7 +71,7 @@ export async function withScratchBroker<Result>(
   const signal = AbortSignal.any([stop, end.signal]);
   // Avoid Node's listener leak warning: each running object store call listens to this signal.
   setMaxListeners(Infinity, signal);
-  const directory = mkdtempSync(resolve(tmpdir(), 'relevo-drill-'));
+  const directory = newDirectory();
   const remove = (): void => rmSync(directory, { recursive: true, force: true, maxRetries: 5 });
   // Also remove the directory on exit, because a crash or a second Ctrl-C skips the `finally`
   // below.
@@ -132,6 +133,18 @@ export async function withScratchBroker<Result>(
     remove();
     process.off('exit', remove);
   }
+}
+
+/** Creates the drill's directory, and removes those of drills that were killed, which hold restored records. */
+function newDirectory(): string {
+  const prefix = `relevo-drill-${hostname()}-`;
+  for (const name of readdirSync(tmpdir()).filter((one) => one.startsWith(prefix))) {
+    const path = resolve(tmpdir(), name);
+    const [, pid] = /^(\d+)-\w{6}$/.exec(name.slice(prefix.length)) ?? [];
+    const isOwn = lstatSync(path, { throwIfNoEntry: false })?.uid === (process.getuid?.() ?? 0);
+    if (isOwn && pid && !isAlive(Number(pid))) rmSync(path, { recursive: true, force: true });
+  }
+  return mkdtempSync(resolve(tmpdir(), `${prefix}${process.pid}-`));
 }
 
 function setUp(

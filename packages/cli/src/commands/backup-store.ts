@@ -1,8 +1,10 @@
 /** Clusters that share an object store each have a folder in it. These commands manage other clusters' folders. */
 import type { Command } from 'commander';
 import { clusterFoldersText, clusterBackupsDeletionText } from '../backup/backup-view.ts';
-import { commandAction, type CommandContext, type ProcessHost } from '../context.ts';
+import { commandAction, explainError, type CommandContext, type ProcessHost } from '../context.ts';
 import { relevoCommandLineText } from '../suggested-command.ts';
+
+const FOLDER_NAME = /^[0-9a-f]{16}$/;
 
 export function addBackupStoreCommands(backup: Command, host: ProcessHost): void {
   backup
@@ -32,9 +34,22 @@ async function release(
   { execute = false }: { readonly execute?: boolean },
 ): Promise<void> {
   const { connect, out } = context;
-  const released = await (
-    await connect()
-  ).admin.backups.release(folder, { validateOnly: !execute });
+  const { backups } = (await connect()).admin;
+  const released = await backups
+    .release(folder, { validateOnly: !execute })
+    .catch((error: unknown) => {
+      // A release leaves no trace, so the repetition of an interrupted command finds no folder.
+      const isGone = explainError(error).code === 'RESOURCE_NOT_FOUND' && FOLDER_NAME.test(folder);
+      if (isGone && execute) return undefined;
+      throw error;
+    });
+  if (released === undefined) {
+    const { store } = await backups.status();
+    return out.result(
+      { executed: false },
+      () => `${store} has no folder ${folder}, so nothing is left to release there`,
+    );
+  }
   out.result({ ...released, executed: execute }, (shown) =>
     clusterBackupsDeletionText(shown, Date.now(), out.style),
   );

@@ -23,8 +23,14 @@ export async function deleteTopics(
   if (eraseBackups && !purge) throw usageError('--erase-backups needs --purge');
   const { admin } = await context.connect();
   const topics = [...new Set(named)];
+  // An interrupted command may have purged the topic, and left it in the restore points.
+  const unlessPurged = async (topic: string, error: unknown): Promise<void> => {
+    if (!eraseBackups || !isUnknownTopic(error)) throw error;
+    const { points, isRepeat } = await admin.backups.topicPoints(topic);
+    if (points.length === 0 && !isRepeat) throw error;
+  };
   const remove = async (topic: string): Promise<void> => {
-    await admin.deleteTopic(topic, { purge });
+    await admin.deleteTopic(topic, { purge }).catch((error: unknown) => unlessPurged(topic, error));
     const backups = purge ? await afterPurge(context, topic, eraseBackups) : undefined;
     context.out.result(
       { topic, deleted: true, backups },
@@ -34,7 +40,7 @@ export async function deleteTopics(
   await precheckAndRunCommandSteps(
     topics.map((topic) => ({
       target: `topic ${topic}`,
-      check: () => admin.describeTopic(topic),
+      check: () => admin.describeTopic(topic).catch((error: unknown) => unlessPurged(topic, error)),
       run: () => remove(topic),
     })),
   );
@@ -105,9 +111,8 @@ export async function purgeSoftDeletedTopic(
     );
   const { admin } = await context.connect();
   const unknown = await admin.purgeTopic(topic, { topicId: id }).catch((error: unknown) => {
-    const isUnknown = error instanceof RelevoError && error.code === 'UNKNOWN_TOPIC_OR_PARTITION';
     // The brokers may have purged the topic earlier. Go on, because backups may still contain it.
-    if (isUnknown && id === undefined) return error;
+    if (isUnknownTopic(error) && id === undefined) return error;
     throw error;
   });
   const backups = await afterPurge(context, topic, eraseBackups);
@@ -120,6 +125,9 @@ export async function purgeSoftDeletedTopic(
     (shown) => done + backupsText(context, topic, shown.backups),
   );
 }
+
+const isUnknownTopic = (error: unknown): error is RelevoError =>
+  error instanceof RelevoError && error.code === 'UNKNOWN_TOPIC_OR_PARTITION';
 
 interface Backups extends TopicPoints {
   readonly erased: boolean;
@@ -137,7 +145,8 @@ async function afterPurge(
     const found = erased
       ? await backups.eraseTopic(topic)
       : await backups.topicPoints(topic, { timeoutMs: POINTS_TIMEOUT_MS });
-    return found.points.length + found.warnings.length > 0 ? { ...found, erased } : undefined;
+    const isKnown = found.points.length + found.warnings.length > 0 || (erased && found.isRepeat);
+    return isKnown ? { ...found, erased } : undefined;
   } catch (error) {
     if (!(error instanceof RelevoError)) throw error;
     if (erased) {
@@ -156,7 +165,7 @@ function backupsText(context: CommandContext, topic: string, backups: Backups | 
   const named = ids.length > POINTS_NAMED_MAX ? `${ids[0]} to ${ids.at(-1)}` : ids.join(', ');
   const points = `${formatCountWithNoun(ids.length, 'restore point')}${named && `: ${named}`}`;
   const lines = backups.erased
-    ? [`erased it from ${points}`]
+    ? [backups.isRepeat ? 'no restore point has it any more' : `erased it from ${points}`]
     : [`it is still in ${points}`, `erase it there with: ${eraseCommand(context, topic)}`];
   return ['', ...lines, ...backups.warnings.map((warning) => `warning: ${warning}`)].join('\n');
 }
