@@ -62,7 +62,8 @@ export class ArchiveController implements NodeComponent {
 
   constructor(deps: ArchiveControllerDeps) {
     const logger = rateLimitedLogger(deps);
-    const history = new FolderHistory({ ...deps, logger });
+    // The other history may have collected uploads that this one uses, and no collection would notice.
+    const history = new FolderHistory({ ...deps, logger }, () => this.#backups.audit.suspect());
     this.#deps = {
       ...deps,
       logger,

@@ -81,23 +81,31 @@ export class FolderHistory {
   /** The client whose deletions, overwrites and markers pass `check`. No other client makes any. */
   readonly objects: ArchiveObjectStoreClient;
   readonly #deps: DisputeDeps;
+  readonly #onDispute: () => void;
   readonly #looks = new Semaphore(1);
   readonly #writes = new Semaphore(1);
   #own: OwnTenure | undefined;
   #last: FolderView | undefined;
+  #pruned: FolderView | undefined;
   /** The folder that this process has created. Nobody was there before, so there is no wait. */
   #created = '';
 
-  constructor(deps: ArchiveControllerDeps) {
+  constructor(deps: ArchiveControllerDeps, onDispute: () => void) {
+    this.#onDispute = onDispute;
     this.objects = deps.objects.guardedBy(() => this.check());
     this.#deps = { ...deps, catalog: new RestorePointCatalog(deps.objects) };
-    const task = {
+    const look = {
       what: 'look for other clusters in the folder',
       isDue: () => deps.image().archive !== undefined && this.#nextLookInMs <= 0,
-      run: async () => this.#prune(await this.look({ isThorough: false })),
+      run: () => this.look({ isThorough: false }),
       retryMaxMs: () => this.#lookMs,
     };
-    this.tasks = new ArchiveTasks([task], deps);
+    const prune = {
+      what: "shorten the folder's history",
+      isDue: () => this.isProven && this.view !== this.#pruned,
+      run: () => this.#prune(defined(this.view, 'a proven view')),
+    };
+    this.tasks = new ArchiveTasks([look, prune], deps);
   }
 
   /** The last look, if it was into the present folder and in the present tenure of this controller. */
@@ -224,8 +232,10 @@ export class FolderHistory {
     const tenure = tenures.at(-1)?.id;
     const view = { ...traces, ...verdict, generation, tenure, beganMs, entries };
     this.#last = view;
-    if (view.dispute !== '' && view.state !== before?.state)
+    if (view.dispute !== '' && view.state !== before?.state) {
       logger.error('the folder in the store has two histories', { why: view.dispute });
+      this.#onDispute();
+    }
     if (view.state === 'disputed') await this.#answer(view, rival);
     return view;
   }
@@ -321,11 +331,12 @@ export class FolderHistory {
   }
 
   /** Deletes all entries but the latest. Without a dispute, the others are own or overruled. */
-  async #prune({ state, generation, entries }: FolderView): Promise<void> {
-    if (state !== 'proven') return;
+  async #prune(view: FolderView): Promise<void> {
+    // The next look lists what a failure leaves, so there is no retry.
+    this.#pruned = view;
     try {
-      for (const entry of entries.slice(0, -1))
-        await this.objects.delete(historyEntryKey(generation, entry));
+      for (const entry of view.entries.slice(0, -1))
+        await this.objects.delete(historyEntryKey(view.generation, entry));
     } catch (error) {
       // A locked bucket keeps the oldest entry, and so all later ones.
       if (!(error instanceof StoreError) || error.code !== 'REFUSED') throw error;

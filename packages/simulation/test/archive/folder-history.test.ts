@@ -93,3 +93,17 @@ test('a cluster at level 22 writes no history, but stops for that of an upgraded
     expect(store.keys('/history/')).toHaveLength(2);
     await backups.create();
   }));
+
+test('uploads that the other history has collected are made again during the dispute', () =>
+  staged(SETTINGS, async (stage) => {
+    const { store, world, backups } = stage;
+    await stage.create('t', {});
+    await stage.write('t', 0, 53);
+    const { generation } = await backups.create();
+    store.objects.delete(store.keys('/ranges/')[0]);
+    store.objects.set(`${generation}/history/1-99-${'a'.repeat(16)}-0`, new Uint8Array());
+    await world.sleep(8000);
+    expect(await disputeOf(stage)).not.toBe('');
+    await backups.restoreTopic((await backups.create()).id, { topic: 't', as: 'copy' });
+    expect(await stage.read('copy')).toEqual(numbers(0, 53));
+  }));
