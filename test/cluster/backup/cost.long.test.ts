@@ -1,4 +1,6 @@
 /** The requests on which "Cost" in docs/operating/archive.md is based. */
+import { readdirSync } from 'node:fs';
+import { join } from 'node:path';
 import { Relevo } from '@relevo/client';
 import { expect, onTestFinished, test } from 'vitest';
 import { storeDirectory } from '../../lib/store-directory.ts';
@@ -9,7 +11,8 @@ const PARTITIONS = 100;
 
 test('a point costs the same for any number of partitions, unlike ranges and collections', async () => {
   const settings = { 'archive.range.bytes': 65_536 };
-  const { cluster } = await operate(storeDirectory(), { brokers: 3, settings });
+  const store = storeDirectory();
+  const { cluster } = await operate(store, { brokers: 3, settings });
   const relevo = await Relevo.connect({ bootstrap: cluster.bootstrap });
   onTestFinished(() => relevo.close());
   const { backups } = relevo.admin;
@@ -20,9 +23,15 @@ test('a point costs the same for any number of partitions, unlike ranges and col
         producer.send({ topic: 'orders', partition, value: 'x'.repeat(bytes) }),
       ),
     );
+  const lastSerial = async () => {
+    const names = readdirSync(join(store, (await backups.status()).generation, 'history'));
+    return Math.max(...names.map((name) => Number(name.split('-')[1])));
+  };
+  /** The entries of the folder's history also come with time, so they are counted apart. */
   const requestsOf = async (work: () => Promise<unknown>) => {
-    const sums = { put: 0, get: 0, list: 0, delete: 0 };
+    const sums = { put: 0, get: 0, list: 0, delete: 0, entries: 0 };
     const add = async (sign: number) => {
+      sums.entries += sign * (await lastSerial());
       for (const { httpAddress } of cluster.brokers) {
         const text = await (await fetch(`http://${httpAddress}/metrics`)).text();
         for (const [, operation, count] of text.matchAll(
@@ -34,7 +43,7 @@ test('a point costs the same for any number of partitions, unlike ranges and col
     await add(-1);
     await work();
     await add(1);
-    return sums;
+    return { ...sums, put: sums.put - sums.entries };
   };
   await relevo.admin.createTopic({
     topic: 'orders',
@@ -56,8 +65,10 @@ test('a point costs the same for any number of partitions, unlike ranges and col
     // Each range but the first has a copy of its index.
     expect(ranges.put).toBe(Math.min(round, 2) * PARTITIONS);
     expect(point.put).toBe(5);
+    expect(ranges.entries + point.entries).toBeOneOf([1, 2, 3]);
     // A leader reads the producers of its last upload, and its new manifest, which it may do during the point.
-    expect(ranges.get + point.get).toBeLessThanOrEqual(2 * PARTITIONS + 4);
+    // One more is for a look into the folder's history.
+    expect(ranges.get + point.get).toBeLessThanOrEqual(2 * PARTITIONS + 5);
   }
   // An erasure runs a collection, which reads three manifests of each partition.
   const { get } = await requestsOf(() => backups.eraseTopic('none'));
