@@ -102,7 +102,7 @@ test("a restore into fewer racks lowers min.insync.racks, but not below the new 
 
     const strict = await old.another('third', 1, { 'min.insync.racks': '2' });
     await expect(strict.backups.restoreCluster('latest')).rejects.toThrow(
-      /"t" would be restored to 1 rack.*relevo config set/,
+      /"t" would be restored to 1 rack.*lower that setting/,
     );
     await strict.admin.alterBrokerSettings({ set: { 'min.insync.racks': '1' } });
     await strict.backups.restoreCluster('latest');
