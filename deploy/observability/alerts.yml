@@ -581,7 +581,7 @@ groups:
           summary: 'Mirror {{ $labels.mirror }} has stopped {{ $value }} partitions'
           description: >-
             They do not go on by themselves. `relevo mirror status {{ $labels.mirror }}` says why, and
-            `relevo mirror resync {{ $labels.mirror }}` copies their topics again.
+            how to go on. If the source has lost records, this cluster may have their last copy.
 
       - alert: RelevoMirrorFailing
         expr: sum by (namespace, job, mirror) (relevo_mirror_failing_partitions) > 0 or sum by (namespace, job, mirror) (relevo_mirror_problems) > 0

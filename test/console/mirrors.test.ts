@@ -34,7 +34,9 @@ test('the console, HTTP and the doctor show a mirror and its problems', async ()
   await source.ok('topic create payments -p 1');
   await see(page, '1 offset left behind at the source');
   await see(page, 'stopped');
-  expect(await ok('doctor')).toMatch(/mirror resync old.*"orders" has 1 offset/s);
+  expect(await ok('doctor')).toMatch(
+    /"orders" has 1 offset.*mirror failover old --topics.payments/s,
+  );
   expect(await barriersIn(page)).toEqual([]);
   expect(errors).toEqual([]);
 });

@@ -204,7 +204,7 @@ const NARROWING: Readonly<Record<string, readonly string[]>> = {
   'group.delete': ['topic'],
   'group.reset-offsets': ['topic'],
   'mirror.create': [...MIRROR_SCOPE, 'dry-run'],
-  'mirror.failover': ['topics'],
+  'mirror.failover': ['topics', 'dry-run'],
   'mirror.promote': ['topics'],
   'mirror.rejoin': MIRROR_SCOPE,
   'mirror.resync': ['topics'],

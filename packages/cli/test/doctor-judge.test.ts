@@ -57,7 +57,7 @@ test.each([
   [{ problems: ['no\nway'] }, { problem: 'gone' }, [/no\\nway \(and 1 more\).*mirror status old/]],
   [{}, { state: 'promoting' }, [/writes wait for the promotion of 1 topic: t.*mirror status old/]],
   [{}, { state: 'rejoining' }, [/rejoin has not finished for 1 topic: t.*mirror status old/]],
-  [{}, { state: 'stopped', problem: 'diverged' }, [/"t": diverged.*mirror resync old/]],
+  [{}, { state: 'stopped', problem: 'diverged' }, [/"t": diverged.*mirror status old/]],
 ])('a mirror with %j and a topic with %j', (mirror, topic, warnings) => {
   const topics = [mirroredTopicStatus({ name: 't', ...topic })];
   const facts = factsOf();

@@ -30,7 +30,7 @@ type WithTls<Part> = Partial<Omit<Part, 'tls'>> & {
   readonly tls?: Partial<wire.MirrorTls> | undefined;
 };
 
-/** A new mirror needs `source.bootstrap` and `options.topics`. */
+/** A new mirror needs `source.bootstrap` and `options.topics`. It copies a Relevo source's schemas, unless `registry` is `{}`. */
 export interface MirrorDefinition {
   readonly source?: WithTls<wire.MirrorSource> | undefined;
   readonly registry?: WithTls<wire.MirrorRegistry> | undefined;
@@ -230,7 +230,7 @@ export class MirrorsAdmin {
     name: string,
     options: Watched<wire.PromoteMirrorRequest, wire.MirrorStatus> = {},
   ): Promise<wire.MirrorPlan> {
-    const defaults = { topics: [], execute: false, quietMs: 0 };
+    const defaults = { topics: [], execute: false, quietMs: 0, withoutSchemas: false };
     const request = requestOf('promote', name, options, defaults, { onProgress: true });
     const plan = await this.#call(
       methods.promoteMirror,
@@ -250,7 +250,7 @@ export class MirrorsAdmin {
     name: string,
     options: Watched<wire.SwitchMirrorRequest, wire.MirrorStatus> = {},
   ): Promise<wire.MirrorPlan> {
-    const defaults = { topics: [], execute: false, cancel: false };
+    const defaults = { topics: [], execute: false, cancel: false, withoutSchemas: false };
     const request = requestOf('switch', name, options, defaults, { onProgress: true });
     const plan = await this.#call(
       methods.switchMirror,
@@ -309,6 +309,26 @@ export class MirrorsAdmin {
     const what = `failing over mirror "${name}"`;
     const { topics } = await this.#call(methods.failOverMirror, request, what, options);
     return this.#untilPromoted(name, topics, options);
+  }
+
+  /** Returns the status of the topics that `failover` would take. Each one's `failoverCut` says what it would lose. */
+  async previewFailover(
+    name: string,
+    options: Options<wire.FailOverMirrorRequest> = {},
+  ): Promise<wire.MirrorStatus> {
+    const request = requestOf('previewFailover', name, options, {
+      topics: [],
+      force: false,
+      asCopied: false,
+    });
+    return this.#calls
+      .read(
+        methods.previewFailOverMirror,
+        request,
+        `previewing the failover of mirror "${name}"`,
+        options,
+      )
+      .catch((error: unknown) => throwIfBrokerTooOld(error, 'preview a failover'));
   }
 
   /** Deletes the local copies of mirrored topics, and copies them again from the source. Returns their names. */

@@ -45,8 +45,14 @@ export interface AuthorizerAndAuditLog {
   ) => void;
   readonly allows: (
     caller: Caller,
-    operation: 'fetch' | 'listOffsets' | 'describeGroup' | 'describeRights' | 'readMaskedState',
-    type: 'topic' | 'group' | 'cluster',
+    operation:
+      | 'fetch'
+      | 'listOffsets'
+      | 'describeGroup'
+      | 'describeRights'
+      | 'readMaskedState'
+      | 'readSchemas',
+    type: 'topic' | 'group' | 'cluster' | 'subject',
     name: string,
   ) => boolean;
   /** Records a change and its outcome in the audit log. Returns `outcome`. */

@@ -160,8 +160,10 @@ export class MirrorAppendBuilder {
   }
 }
 
+export const SOURCE_DIVERGED = 'the source has diverged';
+
 export const sourceDivergedMessage = (offset: number): string =>
-  `the source has diverged: it has lost or replaced records that were copied, at least from offset ${offset} on`;
+  `${SOURCE_DIVERGED}: it has lost or replaced records that were copied, at least from offset ${offset} on`;
 
 /**
  * Builds a batch without records or producer that spans this many offsets.

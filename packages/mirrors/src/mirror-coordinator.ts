@@ -56,6 +56,7 @@ import type { MirrorMetadataWriter } from './mirror-metadata-writer.ts';
 import { describeMirrorSourceTopics } from './moments/ask-source.ts';
 import { FailoverPointTracker } from './moments/failover-point-tracker.ts';
 import type { FailoverPointTrackerDeps } from './moments/failover-point-tracker.ts';
+import { hasLostHistory, isLostAtSource, lostHistoryMessage } from './moments/lost-history.ts';
 import type { SchemaSyncScheduler } from './schema-sync-scheduler.ts';
 import {
   fetchSourceOffsets,
@@ -319,7 +320,13 @@ export class MirrorCoordinator {
       const selected = topicsSelectedByMirror(link, metadata);
       problems.push(...((await this.#followTopics(mirror, selected).catch(note)) ?? []));
       warnings.push(...((await schemas.recent().catch(note)) ?? []));
-      warnings.push(...((await aclCopy.copy(link).catch(note)) ?? []));
+      const followed = this.#topics().filter(
+        (one) => isTopicStillMirrored(one) && link.selectsTopic(one.name),
+      );
+      // A source that has lost its topics has lost its ACLs too, and a failover needs the copied ones.
+      if (hasLostHistory(followed, (one) => isLostAtSource(metadata, one)))
+        problems.unshift(lostHistoryMessage(mirror.name));
+      else warnings.push(...((await aclCopy.copy(link).catch(note)) ?? []));
       for (const name of STANDBY_TOPICS.filter((one) => metadata.topics.has(one)))
         this.#deps.localState.create(name).catch((error: unknown) =>
           this.#deps.logger.warn('a failover would lack an internal topic; will retry', {

@@ -7,12 +7,12 @@ import type { ClusterImage } from '@relevo/controller/image';
 import { isTopicStillMirrored, topicsOfMirror } from '@relevo/controller/parts/mirrors';
 import { isCompacted } from '@relevo/controller/settings/topic-config';
 import { appendRetryAdvice } from '@relevo/domain/transient-errors';
-import { isTopicMirroringPaused } from './mirror-link.ts';
+import { isTopicMirroringPaused, TOPIC_RECREATED_REASON } from './mirror-link.ts';
 import type { MirrorLink } from './mirror-link.ts';
 import { MirrorCopyStoppedError, sourceDivergedMessage } from './mirror-append-builder.ts';
 import type { MirrorPartitionCopier } from './partition-copy.ts';
 import type { SchemaSyncScheduler } from './schema-sync-scheduler.ts';
-import { TOPIC_RECREATED_REASON, unmirrorableTopicReason } from './source-topics.ts';
+import { unmirrorableTopicReason } from './source-topics.ts';
 import { MirrorSourceError } from './source/source.ts';
 import type {
   SourcePartition,
@@ -139,7 +139,12 @@ export class MirrorFetcher {
         const why = entry ? unmirrorableTopicReason(topic, entry) : 'it is no longer mirrored';
         const place = why === undefined ? topic?.partitions[held.number] : undefined;
         fetched.place = place !== undefined && place.leader >= 0 ? place : undefined;
-        if (fetched.place !== undefined || checkpoint.stopReason !== '') return;
+        // A topic that has stopped for another reason must still learn that it may be the last copy.
+        const isNews =
+          why === TOPIC_RECREATED_REASON
+            ? checkpoint.stopReason !== why
+            : checkpoint.stopReason === '';
+        if (fetched.place !== undefined || !isNews) return;
         throw why === TOPIC_RECREATED_REASON
           ? new MirrorCopyStoppedError(why)
           : new MirrorSourceError(why ?? appendRetryAdvice('it has no leader at the source'));

@@ -6,12 +6,14 @@ import { isBrokerEligibleToLead } from '@relevo/controller/image';
 import type { ClusterImage } from '@relevo/controller/image';
 import type { MirroredTopic } from '@relevo/controller/parts/mirrors';
 import { CompiledTopicPatternCache } from '@relevo/coordination/groups/compiled-topic-pattern-cache';
+import { mirrorArguments } from '@relevo/domain/mirror-hints';
 import { mirrorOptions, mirrorSource } from '@relevo/rpc/gen/client/mirrors';
 import type {
   MirrorDefinition,
   MirrorOptions,
   MirrorRegistry,
 } from '@relevo/rpc/gen/client/mirrors';
+import { SOURCE_DIVERGED } from './mirror-append-builder.ts';
 import { encodeMirrorDefinition } from './mirror-definitions.ts';
 import { KafkaMirrorSource, checkMirrorSourceSettings } from './source/kafka-source.ts';
 import type { SourceCluster } from './source/source.ts';
@@ -26,6 +28,8 @@ const OWN_REPARTITION_TOPICS = String.raw`[\w-]+\..+\.repartition`;
 const REFRESH_MIN_MS = 100;
 const RATE_MIN = 1024;
 const REMEMBERED_NAMES_MAX = 100_000;
+
+export const TOPIC_RECREATED_REASON = 'the topic was deleted and created again at the source';
 
 export type NamePredicate = (name: string) => boolean;
 
@@ -109,15 +113,33 @@ export const isTopicMirroringPaused = (
   topic: string,
 ): boolean => mirrors.get(link.name)?.isPaused !== false || !link.selectsTopic(topic);
 
+const stopReasonsOf = (image: ClusterImage, { topicId }: MirroredTopic): string[] =>
+  [...(image.mirrorCheckpoints.get(topicId)?.values() ?? [])].flatMap(
+    ({ stopReason }) => stopReason || [],
+  );
+
 export const mirroredTopicStopReason = (
   image: ClusterImage,
-  { topicId }: MirroredTopic,
-): string | undefined =>
-  [...(image.mirrorCheckpoints.get(topicId)?.values() ?? [])].find((one) => one.stopReason !== '')
-    ?.stopReason;
+  topic: MirroredTopic,
+): string | undefined => stopReasonsOf(image, topic)[0];
 
-export const mirrorResyncAdvice = (mirror: string, stopReason: string): string =>
-  `${stopReason}; "relevo mirror resync ${mirror}" copies the topic again`;
+/** Returns why a topic has stopped, if the source has lost records of which this may be the last copy. */
+export const sourceLossReason = (image: ClusterImage, topic: MirroredTopic): string | undefined =>
+  stopReasonsOf(image, topic).find(
+    (one) => one === TOPIC_RECREATED_REASON || one.startsWith(SOURCE_DIVERGED),
+  );
+
+/** Adds to the reason for a stop how to go on. A resync is advised only if the source has lost nothing. */
+export function stoppedTopicAdvice(
+  image: ClusterImage,
+  topic: MirroredTopic,
+  stopReason: string,
+): string {
+  const selection = mirrorArguments(topic.mirror, [topic.name]);
+  return sourceLossReason(image, topic) === undefined
+    ? `${stopReason}; "relevo mirror resync ${selection}" deletes the copy and makes a new one`
+    : `${stopReason}; this may be the last copy of its records, and "relevo mirror failover ${selection}" keeps it`;
+}
 
 /** Returns why the mirroring of a topic is stopped or paused, or undefined if it is running. */
 export function mirroringHaltReason(
@@ -126,9 +148,9 @@ export function mirroringHaltReason(
   topic: MirroredTopic,
 ): string | undefined {
   const reason = mirroredTopicStopReason(image, topic);
-  if (reason !== undefined) return mirrorResyncAdvice(link.name, reason);
+  if (reason !== undefined) return stoppedTopicAdvice(image, topic, reason);
   if (!link.selectsTopic(topic.name))
-    return 'the mirror no longer selects it: select it again, or delete it here';
+    return 'the mirror no longer selects it: select it again, or leave it out with --topics';
   return isTopicMirroringPaused(image, link, topic.name)
     ? 'the mirror is paused: resume it'
     : undefined;

@@ -34,7 +34,7 @@ export function registerMirrorMetrics(
   );
   measure(
     'relevo_mirror_stopped_partitions',
-    'Mirrored partitions led here that need a resync.',
+    'Mirrored partitions led here that have stopped.',
     ({ copies }) => copies.filter(({ checkpoint }) => checkpoint.stopReason !== '').length,
   );
   measure(

@@ -49,6 +49,8 @@ import {
   mirroredTopicStopReason,
   unmatchedPatterns,
   mirroringHaltReason,
+  sourceLossReason,
+  TOPIC_RECREATED_REASON,
 } from './mirror-link.ts';
 import { decodeMirrorDefinition, encodeMirrorDefinition } from './mirror-definitions.ts';
 import type { BrokerMirrorManager } from './broker-mirror-manager.ts';
@@ -58,6 +60,14 @@ import {
   planMirrorPromotion,
 } from './mirror-plans.ts';
 import type { MirrorPlansDeps } from './mirror-plans.ts';
+import { withMissingSchemas } from './missing-schemas.ts';
+import { isLostAtSource } from './moments/lost-history.ts';
+import {
+  isOwnRegistry,
+  listOwnRegistry,
+  OWN_REGISTRY,
+  supportsOwnRegistry,
+} from './source-registry.ts';
 import {
   fetchSourceOffsets,
   topicsSelectedByMirror,
@@ -105,27 +115,37 @@ export class MirrorAdmin {
   }
 
   async create(caller: Caller, request: api.CreateMirrorRequest): Promise<api.MirrorPlan> {
-    const { name, definition = NO_DEFINITION, validateOnly } = request;
+    const { name, definition: given = NO_DEFINITION, validateOnly } = request;
     await this.#authorizeManagement(caller);
     const known = this.#deps.image().mirrors.get(name);
+    const defaulted = known && isOwnRegistry(decodeMirrorDefinition(known).registry);
+    const definition = altered(
+      { ...NO_DEFINITION, registry: defaulted ? OWN_REGISTRY : undefined },
+      given,
+    );
     // Succeed if an identical mirror exists: the client may be retrying after a lost response, or
     // the operator repeats an interrupted command, which begins with a dry run.
     const isRepeat = known && bytesEqual(known.definition, encodeMirrorDefinition(definition));
     if (isRepeat && !validateOnly) return NO_PLAN;
     if (!isRepeat || known.isClosed || known.isPaused) checkNewMirror(this.#deps.image(), name);
     checkMirrorDefinition(definition);
-    const { plan, sourceClusterId } = await this.#plan({ name }, definition, planMirrorDefinition);
+    const { plan, sourceClusterId, registry } = await this.#plan(
+      { name },
+      definition,
+      planMirrorDefinition,
+      !known && !given.registry,
+    );
     if (isRepeat && plan.blockers.length === 0) await this.#untilCreated(plan.topics);
     if (validateOnly) return plan;
     checkNoMirrorPlanBlockers(plan);
     const value = {
       sourceClusterId,
-      definition: encodeMirrorDefinition(definition),
+      definition: encodeMirrorDefinition({ ...definition, registry }),
       isPaused: false,
     };
     await this.#change(caller, { name, changeId: '' }, { case: 'update', value }, [
       'createMirror',
-      audited(definition),
+      audited({ ...definition, registry }),
     ]);
     await this.#untilCreated(plan.topics);
     return plan;
@@ -215,13 +235,16 @@ export class MirrorAdmin {
     );
     if (entries.length === 0) return { topics: [] };
     const { link } = host.running(name);
-    const available = new Set(
-      topicsSelectedByMirror(link, await link.source.metadata()).map((one) => one.name),
-    );
+    const metadata = await link.source.metadata();
+    const available = new Set(topicsSelectedByMirror(link, metadata).map((one) => one.name));
     const blockers = entries.flatMap((one) => {
       if (!isTopicStillMirrored(one) && image().topicsById.has(one.topicId))
         return [
           `topic "${one.name}" is promoted, and may have records of its own: delete it first`,
+        ];
+      if (topics.length === 0 && (sourceLossReason(image(), one) || isLostAtSource(metadata, one)))
+        return [
+          `the source has lost records of topic "${one.name}", so this may be their last copy: it is deleted only if --topics names it`,
         ];
       return available.has(one.name)
         ? []
@@ -246,11 +269,14 @@ export class MirrorAdmin {
         `the quiet time is ${quietMs} ms: use 1 to ${QUIET_MAX_MS}`,
       );
     return this.#promoteWith(mirror, request.topics, async (entries, isAll) => {
-      const { ends, ...plan } = await planMirrorPromotion(this.#deps, host.running(mirror.name), {
-        entries,
-        isAll,
-        quietMs,
-      });
+      const running = host.running(mirror.name);
+      const planned = await planMirrorPromotion(this.#deps, running, { entries, isAll, quietMs });
+      const { ends, ...plan } = await withMissingSchemas(
+        this.#deps,
+        running,
+        planned,
+        request.withoutSchemas,
+      );
       if (!request.execute) return plan;
       checkNoMirrorPlanBlockers(plan);
       await this.#change(caller, mirror, promotionOf(entries, ends, isAll), [
@@ -267,7 +293,8 @@ export class MirrorAdmin {
     if (request.cancel) return this.#cancelSwitch(caller, mirror, request);
     const running = this.#deps.host.running(mirror.name);
     return this.#promoteWith(mirror, request.topics, async (entries, isAll) => {
-      const plan = await planSwitchover(this.#deps, running, entries, isAll);
+      const planned = await planSwitchover(this.#deps, running, entries, isAll);
+      const plan = await withMissingSchemas(this.#deps, running, planned, request.withoutSchemas);
       if (!request.execute) return plan;
       checkNoMirrorPlanBlockers(plan);
       checkSwitchIsWanted(this.#deps.image(), mirror, caller);
@@ -360,15 +387,19 @@ export class MirrorAdmin {
     const {
       plan: { transitions, ...plan },
       sourceClusterId,
-    } = await this.#plan(known ?? { name }, definition, (...plans) =>
-      planMirrorRejoin(...plans, endDrill),
+      registry,
+    } = await this.#plan(
+      known ?? { name },
+      definition,
+      (...plans) => planMirrorRejoin(...plans, endDrill),
+      !known && !given.registry,
     );
     if (!execute) return plan;
     checkNoMirrorPlanBlockers(plan);
-    const audit = ['rejoinMirror', { ...audited(definition), endDrill }] as const;
+    const audit = ['rejoinMirror', { ...audited({ ...definition, registry }), endDrill }] as const;
     const update = {
       sourceClusterId,
-      definition: encodeMirrorDefinition(definition),
+      definition: encodeMirrorDefinition({ ...definition, registry }),
       isPaused: false,
     };
     const basis = await this.#change(
@@ -395,26 +426,12 @@ export class MirrorAdmin {
     const all = this.#topics(mirror.name, request.topics);
     const entries = all.filter(isTopicStillMirrored);
     const selection = mirrorArguments(mirror.name, request.topics);
-    const { isPromotable, gone } = await this.#probe(mirror, entries);
-    if (isPromotable && !request.force) {
-      throw new ApiError(
-        'POLICY_VIOLATION',
-        `the source of mirror "${mirror.name}" still answers: "relevo mirror promote ${selection}" loses nothing, and --force fails over anyway`,
-      );
-    }
-    const { image } = this.#deps;
-    const closes = request.topics.length === 0;
-    // A failover normally rolls all topics back to one point in time. Skip that if each of the
-    // named topics has stopped mirroring, or was deleted at the source.
-    const areStopped =
-      !closes &&
-      entries.every(
-        (one) => gone.includes(one) || mirroredTopicStopReason(image(), one) !== undefined,
-      );
-    const keepsAll = request.asCopied || areStopped || !supportsTopicFreezeAndTruncate(image());
+    const { isPromotable, keepsAll, refusal } = await this.#planFailOver(mirror, entries, request);
+    if (refusal !== undefined) throw new ApiError('POLICY_VIOLATION', refusal);
     if (request.asCopied) await this.#deps.stateImport.fenceWriters(all);
     else checkRejoined(all, selection);
     if (isPromotable && !keepsAll) await this.#untilFreshFailoverPoint(mirror);
+    await this.#deps.schemaCopy.skipSourceIds(this.#deps.host.running(mirror.name).link);
     const topics = [
       ...entries,
       ...(request.asCopied ? all.filter(awaitsMirrorTruncation) : []),
@@ -433,10 +450,70 @@ export class MirrorAdmin {
       event: keepsAll ? 'failOver' : 'failOverToMoment',
       topics,
       problem: '',
-      closes,
+      closes: request.topics.length === 0,
     };
     await this.#change(caller, mirror, { case: 'transition', value }, ['failOverMirror', request]);
     return { topics: all.map(({ name }) => name) };
+  }
+
+  async previewFailOver(
+    caller: Caller,
+    request: api.FailOverMirrorRequest,
+  ): Promise<api.MirrorStatus> {
+    const mirror = await this.#authorizeAndGetMirror(caller, request.name);
+    const all = this.#topics(mirror.name, request.topics);
+    if (!request.asCopied) checkRejoined(all, mirrorArguments(mirror.name, request.topics));
+    const { keepsAll, refusal } = await this.#planFailOver(
+      mirror,
+      all.filter(isTopicStillMirrored),
+      request,
+    );
+    const running = this.#deps.host.running(mirror.name);
+    const status = mirrorStatus(
+      this.#deps.image(),
+      mirror,
+      running.link,
+      await running.clusterProgress(),
+    );
+    const names = new Set(all.map(({ name }) => name));
+    const topics = status.topics.filter(
+      ({ name, state }) => names.has(name) && state !== 'promoted',
+    );
+    return {
+      ...status,
+      moment: keepsAll ? undefined : status.moment,
+      topics: keepsAll ? topics.map((one) => ({ ...one, failoverCut: undefined })) : topics,
+      warnings: status.warnings.concat(refusal ?? []),
+    };
+  }
+
+  /** Decides whether a failover is refused, and whether it keeps all that was copied instead of going back to the moment. */
+  async #planFailOver(
+    mirror: MirrorEntry,
+    entries: readonly MirroredTopic[],
+    { topics, force, asCopied }: api.FailOverMirrorRequest,
+  ): Promise<{
+    readonly isPromotable: boolean;
+    readonly keepsAll: boolean;
+    readonly refusal: string | undefined;
+  }> {
+    const { isPromotable, gone } = await this.#probe(mirror, entries);
+    const image = this.#deps.image();
+    // Named topics that have all stopped or left the source stay as they are. But only the moment
+    // has the whole state of a lost topic, if the topic is still inside it.
+    const staysAsItIs = (one: MirroredTopic): boolean => {
+      const reason = mirroredTopicStopReason(image, one);
+      return gone.includes(one) || reason === TOPIC_RECREATED_REASON
+        ? one.moment?.isReached !== true
+        : reason !== undefined;
+    };
+    const areStopped = topics.length > 0 && entries.every(staysAsItIs);
+    const answers = `the source of mirror "${mirror.name}" still answers: "relevo mirror promote ${mirrorArguments(mirror.name, topics)}" loses nothing, and --force fails over anyway`;
+    return {
+      isPromotable,
+      keepsAll: asCopied || areStopped || !supportsTopicFreezeAndTruncate(image),
+      refusal: isPromotable && !force ? answers : undefined,
+    };
   }
 
   async *verify(
@@ -497,16 +574,29 @@ export class MirrorAdmin {
     return all.filter(({ name }) => selects(name));
   }
 
+  /** Checks a definition against its source. With `mayDefault`, it gets the source's own registry if there is one. */
   async #plan<Plan>(
     mirror: Parameters<typeof openMirrorLink>[0],
     definition: api.MirrorDefinition,
     planWith: (...given: Parameters<typeof planMirrorDefinition>) => Promise<Plan>,
-  ): Promise<{ readonly plan: Plan; readonly sourceClusterId: string }> {
+    mayDefault = false,
+  ): Promise<
+    { readonly plan: Plan; readonly sourceClusterId: string } & Pick<
+      api.MirrorDefinition,
+      'registry'
+    >
+  > {
     const link = openMirrorLink(mirror, definition, this.#deps);
     try {
       const metadata = await link.source.metadata();
+      const hasOwn =
+        mayDefault &&
+        supportsOwnRegistry(this.#deps.image()) &&
+        (await listOwnRegistry(link.source));
+      const registry = hasOwn ? OWN_REGISTRY : definition.registry;
       return {
-        plan: await planWith(this.#deps, link, metadata),
+        plan: await planWith(this.#deps, { ...link, registry }, metadata),
+        registry,
         sourceClusterId: metadata.clusterId,
       };
     } finally {

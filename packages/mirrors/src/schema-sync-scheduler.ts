@@ -3,6 +3,9 @@
  * only after a sync that began after it was written, so it never arrives before its schema. Slow
  * syncs are followed by longer pauses, to limit the load on the registry. While syncs fail or are
  * slow, records without a schema id are mirrored without waiting.
+ *
+ * Most mirrors of a Relevo source have no schemas, and must not pay for them with lag. So records do
+ * not wait for that source's own registry until this cluster has a schema. Moments wait instead.
  */
 import { ApiError } from '@relevo/base/errors';
 import type { BrokerId } from '@relevo/base/ids';
@@ -18,6 +21,7 @@ import { mirrorCoordinatorId } from './mirror-link.ts';
 import type { MirrorLink } from './mirror-link.ts';
 import type { SchemaSync } from './schema-sync.ts';
 import { firstOffsetNeedingSchema } from './schema-use.ts';
+import { isOwnRegistry } from './source-registry.ts';
 
 /**
  * The pause between two rounds of copying schemas from the source's registry. It is `perRoundMs`
@@ -50,6 +54,8 @@ export class SchemaSyncScheduler {
   #pauseMs = 0;
   #isLate = false;
   #isProbing = false;
+  /** Whether a sync has succeeded that began after the last record was mirrored without waiting. */
+  #hasSyncedEarlyRecords = false;
 
   constructor(link: MirrorLink, deps: SchemaSyncSchedulerDeps) {
     this.#link = link;
@@ -117,9 +123,21 @@ export class SchemaSyncScheduler {
    * cannot fail over consistently if the source compacts records before they are copied.
    */
   async limitOf(batches: Uint8Array, copiedTo: number, isCompacted: boolean): Promise<number> {
+    if (this.#skipsWait) return Infinity;
     if (copiedTo === Infinity || !(this.#isLate || isCompacted)) return copiedTo;
     if (this.#isLate && !this.#isProbing) void this.#probe();
     return Math.max(copiedTo, await firstOffsetNeedingSchema(batches, this.#deps.codecs));
+  }
+
+  /** Waits for the schemas of a moment that was just read, as far as its records may not have waited for them. */
+  async beforeMoment(): Promise<void> {
+    if (!isOwnRegistry(this.#link.registry) || this.#hasSyncedEarlyRecords) return;
+    // A sync that fails holds up the records that need a schema from now on, and so their moments.
+    await (this.#skipsWait ? this.next() : this.next().catch(() => undefined));
+  }
+
+  get #skipsWait(): boolean {
+    return isOwnRegistry(this.#link.registry) && this.#deps.image().registrySize === 0;
   }
 
   /** Tests whether schema syncs work again. Errors are ignored, since the mirror's coordinator reports them. */
@@ -151,8 +169,11 @@ export class SchemaSyncScheduler {
   async #round(): Promise<readonly string[]> {
     const { clock, schemaCopy } = this.#deps;
     const beganMs = clock.monotonicMs();
+    const doRecordsWait = !this.#skipsWait;
     try {
-      return await schemaCopy.copy(this.#link);
+      const warnings = await schemaCopy.copy(this.#link);
+      this.#hasSyncedEarlyRecords = doRecordsWait;
+      return warnings;
     } finally {
       this.#endedMs = clock.monotonicMs();
       // The pause before the next schema sync is proportional to this sync's duration. Time spent

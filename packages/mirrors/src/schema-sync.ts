@@ -8,7 +8,11 @@ import { ApiError, errorMessageOf } from '@relevo/base/errors';
 import type { InjectableIoPorts } from '@relevo/base/ports';
 import { BROKER_INTERNAL_WORK_CLIENT } from '@relevo/base/event-loop-time-budget';
 import type { EventLoopTimeBudget } from '@relevo/base/event-loop-time-budget';
-import { METADATA_VERSION, finalizedFeatureLevel } from '@relevo/controller/cluster/features';
+import {
+  KEPT_WORK_LEVEL,
+  METADATA_VERSION,
+  finalizedFeatureLevel,
+} from '@relevo/controller/cluster/features';
 import type { ClusterImage } from '@relevo/controller/image';
 import { isTopicStillMirrored, topicsOfMirror } from '@relevo/controller/parts/mirrors';
 import { replayMetadataRecords } from '@relevo/controller/replay';
@@ -29,9 +33,8 @@ import {
 import type { MirroredSubjectCopy } from '@relevo/controller/schemas/schema-commands';
 import type { SchemaRegistryHttpGet } from '@relevo/domain/registry-get';
 import { schemaContextOfSubject, unqualifiedSubject } from '@relevo/domain/schema-contexts';
-import { DescribeConfigsApi } from '@relevo/kafka-protocol/gen/apis';
-import { describeConfigsRequest } from '@relevo/kafka-protocol/gen/describe-configs-request';
 import type { MirrorRegistry } from '@relevo/rpc/gen/client/mirrors';
+import type { SourceRegistry } from '@relevo/rpc/gen/cluster/mirror-source';
 import {
   RemoteRegistryError,
   fetchSchemaIds,
@@ -54,16 +57,23 @@ import type {
 import { abridgedList, mirrorAuditIdentity, formatMessageWithNames } from './copy-support.ts';
 import type { MirrorValidationFindings, MirrorLink } from './mirror-link.ts';
 import { findResourcesNotOwnedByMirror } from './local-resources.ts';
+import { missingSchemaWarnings } from './missing-schemas.ts';
+import { SCHEMA_ID_GAP, schemaIdToSkipTo } from './schema-ids.ts';
+import type { SourceSchemaIds } from './schema-ids.ts';
+import {
+  isOwnRegistry,
+  listOwnRegistry,
+  ownRegistryReader,
+  supportsOwnRegistry,
+} from './source-registry.ts';
+import type { RegistryReader } from './source-registry.ts';
+import { seemsToHaveRegistry } from './source-topics.ts';
 import { MirrorSourceError } from './source/source.ts';
 
 const SUBJECTS_PER_TURN = 8;
 const TURN_MS = 5_000;
 /** Limits the load on the source's registry: if rereading subjects takes 1 s, the next reread waits 9 s. */
 const TURN_GAP_FACTOR = 9;
-/** Schema ids that this cluster assigns are at least this far above those of the source. */
-const ID_GAP = 1_000_000;
-const ID_GAPS_MAX = 64;
-const TOPIC_RESOURCE = 2;
 const NO_CHANGE: MirroredSubjectCopy = {
   schema: undefined,
   version: 0,
@@ -118,10 +128,16 @@ export class SchemaSync {
   async check(link: MirrorLink, topics: ReadonlySet<string>): Promise<MirrorValidationFindings> {
     if (link.registry === undefined) {
       const warning = 'if the source has schemas, they are copied only with --registry URL';
-      return { warnings: (await hasRegistry(link, topics)) ? [warning] : [], blockers: [] };
+      return {
+        warnings: (await seemsToHaveRegistry(link.source, topics)) ? [warning] : [],
+        blockers: [],
+      };
     }
-    const remote = await this.#atAnyUrl(link.name, link.registry, (get) =>
-      readRemoteSchemaRegistry(get, () => true),
+    const remote = await this.#withRegistry(
+      link,
+      link.registry,
+      await this.#listed(link),
+      ({ read }) => read(() => true),
     );
     const { warnings, blockers } = findingsOf(await this.#apply(link, remote, topics), topics);
     const last = highest(remote.versions.map(({ id }) => id));
@@ -129,7 +145,7 @@ export class SchemaSync {
     const taken = [...this.#deps.image().schemas.values()]
       .flatMap((bucket) => [...bucket])
       .filter(([, byContext]) => contexts.some((context) => byContext.has(context)))
-      .filter(([id]) => id > last && id < last + ID_GAP);
+      .filter(([id]) => id > last && id < last + SCHEMA_ID_GAP);
     const more = [
       ...formatMessageWithNames(
         'the mirror stops when the source uses one of these schema ids, which are taken here',
@@ -138,7 +154,9 @@ export class SchemaSync {
       ...formatMessageWithNames('these parts of the registry are not copied', remote.unsupported),
       ...abridgedList(shadowedSubjectWarnings(remote.versions)),
     ];
-    return { warnings: [...warnings, ...more], blockers };
+    const wayOut =
+      blockers.length > 0 ? ['to copy the records without their schemas, add --no-registry'] : [];
+    return { warnings: [...warnings, ...more], blockers: [...blockers, ...wayOut] };
   }
 
   /**
@@ -153,8 +171,12 @@ export class SchemaSync {
     const progress: Progress =
       last?.changeId === changeId ? last : { changeId, subjects: new Map(), nextTurnMs: 0 };
     this.#progress.set(link.name, progress);
+    const listed = await this.#listed(link);
+    await this.skipSourceIds(link, listed);
     if (link.registry !== undefined)
-      await this.#atAnyUrl(link.name, link.registry, (get) => this.#round(link, get, progress));
+      await this.#withRegistry(link, link.registry, listed, (reader) =>
+        this.#round(link, reader, progress),
+      );
     // The mirror does not copy schemas. If it did earlier, remove its name from the subjects that
     // it copied.
     else
@@ -165,21 +187,54 @@ export class SchemaSync {
           ...NO_CHANGE,
           settings: new Map([[SUBJECT_MIRROR_SETTING, '']]),
         });
+    const entries = topicsOfMirror(image, link.name).filter(
+      (one) => isTopicStillMirrored(one) && link.selectsTopic(one.name),
+    );
     const { warnings, blockers } = findingsOf(
       [...progress.subjects.values()].flatMap(({ problems }) => problems),
-      new Set(
-        topicsOfMirror(image, link.name)
-          .filter(isTopicStillMirrored)
-          .map(({ name }) => name)
-          .filter(link.selectsTopic),
-      ),
+      new Set(entries.map(({ name }) => name)),
     );
-    if (blockers.length > 0) throw new MirrorSourceError(blockers.join('; '));
-    return [...warnings];
+    const wayOut = `"relevo mirror alter ${link.name} --no-registry" goes on without schemas`;
+    if (blockers.length > 0) throw new MirrorSourceError([...blockers, wayOut].join('; '));
+    return [
+      ...warnings,
+      ...(listed && !link.registry ? missingSchemaWarnings(image, link, listed, entries) : []),
+    ];
+  }
+
+  /** Makes sure that this cluster hands out none of the source's schema ids. It does not ask the source. */
+  async skipSourceIds(link: MirrorLink, ids: SourceSchemaIds = { highestId: 0 }): Promise<void> {
+    const lastId = schemaIdToSkipTo(this.#deps.image().lastSchemaId, ids, this.#deps.random);
+    if (lastId !== undefined) await this.#commit(link, '', { ...NO_CHANGE, lastId });
   }
 
   subjectsMsOf({ name }: MirrorLink): number {
     return this.#progress.get(name)?.subjectsMs ?? 0;
+  }
+
+  /** Lists the source's own registry, unless the mirror copies another one. */
+  async #listed({ source, registry }: MirrorLink): Promise<SourceRegistry | undefined> {
+    return registry && !isOwnRegistry(registry) ? undefined : listOwnRegistry(source);
+  }
+
+  async #withRegistry<Result>(
+    link: MirrorLink,
+    registry: MirrorRegistry,
+    listed: SourceRegistry | undefined,
+    work: (reader: RegistryReader) => Promise<Result>,
+  ): Promise<Result> {
+    if (!isOwnRegistry(registry))
+      return this.#atAnyUrl(link.name, registry, (get) =>
+        work({
+          ids: () => fetchSchemaIds(get),
+          read: (isWanted) => readRemoteSchemaRegistry(get, isWanted),
+        }),
+      );
+    if (listed && supportsOwnRegistry(this.#deps.image()))
+      return work(ownRegistryReader(link.source, listed));
+    throw new MirrorSourceError(
+      `--registry ${registry.url} needs Relevo with ${METADATA_VERSION} ${KEPT_WORK_LEVEL} on both sides: give the registry's URL instead`,
+    );
   }
 
   /**
@@ -209,13 +264,13 @@ export class SchemaSync {
     throw new MirrorSourceError(failures.join('; '));
   }
 
-  async #round(link: MirrorLink, get: GetJson, progress: Progress): Promise<void> {
+  async #round(link: MirrorLink, reader: RegistryReader, progress: Progress): Promise<void> {
     const { clock } = this.#deps;
     const { subjects } = progress;
     const beganMs = clock.monotonicMs();
     const isTurn = beganMs >= progress.nextTurnMs;
     progress.subjectsMs = 0;
-    const index = await fetchSchemaIds(get);
+    const index = await reader.ids();
     const listedMs = clock.monotonicMs();
     for (const subject of subjects.keys())
       if (index?.has(subject) === false) subjects.delete(subject);
@@ -231,10 +286,7 @@ export class SchemaSync {
       ...[...subjects.keys()].slice(0, isTurn ? SUBJECTS_PER_TURN : 0),
     ]);
     if (isTurn || due.size > 0 || index === undefined) {
-      const remote = await readRemoteSchemaRegistry(
-        get,
-        (subject) => due.has(subject) || !index?.has(subject),
-      );
+      const remote = await reader.read((subject) => due.has(subject) || !index?.has(subject));
       const problems = await this.#apply(link, remote);
       for (const subject of [...due, ...remote.subjects.keys()]) {
         const own = problems.filter((one) => one.subject === subject);
@@ -265,6 +317,8 @@ export class SchemaSync {
     planned?: ReadonlySet<string>,
   ): Promise<Problem[]> {
     const { freshness, image, schemaParser, threadBudget, random } = this.#deps;
+    // Most Relevo sources have no schemas, and their mirrors need not load the parsers.
+    if (remote.versions.length === 0 && isOwnRegistry(link.registry)) return [];
     await Promise.all([schemaParser.loadFormats(), freshness.untilCurrent()]);
     let state = image();
     const { ownsSubject } = await findResourcesNotOwnedByMirror(state, link, planned);
@@ -283,17 +337,9 @@ export class SchemaSync {
       state = replayMetadataRecords(state, records, state).image;
       changes.push([subject, value]);
     };
-    // Move this cluster's next schema id far above the source's ids, so that schemas registered
-    // here do not collide with mirrored ones. The distance is random, because the source may make
-    // such a jump too, for a mirror of its own.
-    const floor = highest(remote.versions.map(({ id }) => id)) + ID_GAP;
-    if (state.lastSchemaId < floor)
-      plan('', {
-        lastId: Math.min(
-          SCHEMA_ID_MAX,
-          ID_GAP * (Math.ceil(floor / ID_GAP) + 1 + Math.floor(random.float() * ID_GAPS_MAX)),
-        ),
-      });
+    const highestId = highest(remote.versions.map(({ id }) => id));
+    const lastId = schemaIdToSkipTo(state.lastSchemaId, { highestId }, random);
+    if (lastId !== undefined) plan('', { lastId });
     for (const one of remote.versions) {
       const { subject, version, deleted, id } = one;
       if (isLocalSubject(state, subject)) continue;
@@ -409,24 +455,6 @@ function changedSettings(
     if (value !== subjectSettingsOf(state, subject)[name]) changed.set(name, value);
   }
   return changed;
-}
-
-/**
- * Guesses whether the source has a schema registry: it has the topic `_schemas`, or it is a Relevo
- * cluster, which always has one. Only Relevo's topics have `schema.id.required`.
- */
-async function hasRegistry(
-  { source }: MirrorLink,
-  [resourceName = '']: ReadonlySet<string>,
-): Promise<boolean> {
-  if ((await source.metadata(['_schemas'])).topics.get('_schemas')?.error === 'NONE') return true;
-  const resources = [
-    { resourceType: TOPIC_RESOURCE, resourceName, configurationKeys: ['schema.id.required'] },
-  ];
-  const { results } = await source.call('any', DescribeConfigsApi, () =>
-    describeConfigsRequest({ resources }),
-  );
-  return results.some(({ configs }) => configs.length > 0);
 }
 
 const isFollowed = (state: ClusterImage, subject: string): boolean =>

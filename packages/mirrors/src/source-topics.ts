@@ -14,6 +14,7 @@ import { SCHEMA_CONTEXT_SETTING, parseSchemaContextSetting } from '@relevo/domai
 import { DescribeConfigsApi } from '@relevo/kafka-protocol/gen/apis';
 import { describeConfigsRequest } from '@relevo/kafka-protocol/gen/describe-configs-request';
 import type { DescribeConfigsResult } from '@relevo/kafka-protocol/gen/describe-configs-response';
+import { TOPIC_RECREATED_REASON } from './mirror-link.ts';
 import type { MirrorLink } from './mirror-link.ts';
 import { MirrorSourceError } from './source/source.ts';
 import type {
@@ -35,8 +36,6 @@ const OWN_DEFAULTS = new Map(
 const TIMESTAMP_DIFFERENCE = 'message.timestamp.difference.max.ms';
 /** The settings that tier a topic in Kafka, Confluent's server and Redpanda. */
 const TIERED = ['remote.storage.enable', 'confluent.tier.enable', 'redpanda.remote.write'];
-
-export const TOPIC_RECREATED_REASON = 'the topic was deleted and created again at the source';
 
 export interface SourceTopicSettings {
   readonly config: ReadonlyMap<string, string>;
@@ -65,7 +64,7 @@ export function unmirrorableTopicReason(
 ): string | undefined {
   const selection = mirrorArguments(mirror, [name]);
   if (topic === undefined || topic.error === 'UNKNOWN_TOPIC_OR_PARTITION')
-    return `the source does not show the topic any more: keep the copy with "relevo mirror failover ${selection}", or delete it, though it may be the last copy`;
+    return `the source does not show the topic any more: keep the copy with "relevo mirror failover ${selection}", since it may be the last one`;
   if (topic.error !== 'NONE')
     return withRetryAdvice(
       topic.error,
@@ -73,7 +72,7 @@ export function unmirrorableTopicReason(
     );
   if (topic.id === id) return undefined;
   if (topic.id !== ZERO_UUID && id !== ZERO_UUID) return TOPIC_RECREATED_REASON;
-  return `the source has gained or lost topic ids, so this may be another topic: copy it again with "relevo mirror resync ${selection}"`;
+  return `the source has gained or lost topic ids, so this may be another topic: if it is the same, "relevo mirror resync ${selection}" deletes the copy and makes a new one`;
 }
 
 /**
@@ -129,6 +128,24 @@ export async function readSourceTopicSettings(
       ),
     );
   };
+}
+
+/**
+ * Guesses whether the source has a schema registry: it has the topic `_schemas`, or it is a Relevo
+ * cluster, which always has one. Only Relevo's topics have `schema.id.required`.
+ */
+export async function seemsToHaveRegistry(
+  source: SourceCluster,
+  [resourceName = '']: ReadonlySet<string>,
+): Promise<boolean> {
+  if ((await source.metadata(['_schemas'])).topics.get('_schemas')?.error === 'NONE') return true;
+  const resources = [
+    { resourceType: TOPIC_RESOURCE, resourceName, configurationKeys: ['schema.id.required'] },
+  ];
+  const { results } = await source.call('any', DescribeConfigsApi, () =>
+    describeConfigsRequest({ resources }),
+  );
+  return results.some(({ configs }) => configs.length > 0);
 }
 
 function followed({ resourceName, configs }: DescribeConfigsResult): SourceTopicSettings {

@@ -24,7 +24,7 @@ import type {
 import type { MirrorProgress, PartitionProgress } from '@relevo/rpc/gen/cluster/mirror-peers';
 import { abridgedList, formatMessageWithNames } from './copy-support.ts';
 import { formatOffsetCount } from './leftovers.ts';
-import { isTopicMirroringPaused, mirrorResyncAdvice } from './mirror-link.ts';
+import { isTopicMirroringPaused, stoppedTopicAdvice } from './mirror-link.ts';
 import type { MirrorLink } from './mirror-link.ts';
 import { decodeMirrorDefinition, redactedMirrorDefinition } from './mirror-definitions.ts';
 
@@ -65,6 +65,7 @@ export function mirrorStatus(
       stranded: stranded.get(one.name) ?? 0,
     }));
   const open = topics.filter(({ state }) => state !== 'promoted' && state !== 'deleted');
+  const outside = open.filter(({ failoverCut }) => failoverCut === undefined);
   const known = new Set(topics.map((one) => one.name));
   const newTopics = [...waiting].filter(([topic]) => !known.has(topic));
   const lag = totalLag([...open, ...newTopics.map(([, count]) => ({ lag: count }))]);
@@ -97,6 +98,12 @@ export function mirrorStatus(
         'these topics are no longer selected, so a failover keeps their old copies, which do not fit its moment',
         open.map((one) => one.name).filter((topic) => !link.selectsTopic(topic)),
       ),
+      ...formatMessageWithNames(
+        'these topics are outside the moment, so a failover keeps their copies as they are, which may not fit the others',
+        outside.length < open.length
+          ? outside.map((one) => one.name).filter(link.selectsTopic)
+          : [],
+      ),
       ...formatMessageWithNames('the lag includes partitions that have no copy here yet, in', [
         ...waiting.keys(),
       ]),
@@ -115,13 +122,21 @@ function topicStatus(
   const { topicId, name, phase } = entry;
   const topic = image.topicsById.get(topicId);
   if (topic === undefined)
-    return { name, state: 'deleted', problem: '', lag: 0, partitions: [], handover: undefined };
+    return {
+      name,
+      state: 'deleted',
+      problem: '',
+      lag: 0,
+      partitions: [],
+      handover: undefined,
+      failoverCut: undefined,
+    };
   const partitions = topic.partitions.flatMap((placement, partition) => {
     const checkpoint = mirrorCheckpointOf(image, topicId, partition);
     if (phase === 'promoted' && !checkpoint.isSealed) return [];
     const status = {
       partition,
-      ...partitionStatus(entry, checkpoint, partitionAt(topicId, partition)),
+      ...partitionStatus(image, entry, checkpoint, partitionAt(topicId, partition)),
     };
     const isOffline =
       placement.leader === NO_BROKER && !hasNeverHadLeader(placement) && phase !== 'promoted';
@@ -147,6 +162,7 @@ function topicStatus(
     lag: totalLag(partitions),
     partitions,
     handover: handoverOf(entry),
+    failoverCut: failoverCutOf(entry, partitions),
   };
 }
 
@@ -172,8 +188,26 @@ function handoverOf({ cut }: MirroredTopic): MirrorHandover | undefined {
   return { moment: timeMs < 0 ? undefined : { timeMs, isExact }, savedTopic, savedRecords, notes };
 }
 
+/** Counts the offsets that a failover would cut from a topic: -1 if unknown, and undefined if it keeps all. */
+function failoverCutOf(
+  entry: MirroredTopic,
+  partitions: readonly MirroredPartitionStatus[],
+): number | undefined {
+  const { moment } = entry;
+  if (!isTopicStillMirrored(entry) || moment?.isReached !== true) return undefined;
+  return totalLag(
+    partitions.map(({ partition, startOffset, endOffset }) => ({
+      lag:
+        endOffset < 0
+          ? -1
+          : Math.max(endOffset - Math.max(moment.ends[partition] ?? 0, startOffset), 0),
+    })),
+  );
+}
+
 function partitionStatus(
-  { mirror }: MirroredTopic,
+  image: ClusterImage,
+  entry: MirroredTopic,
   checkpoint: MirrorCheckpoint,
   progress: PartitionProgress | undefined,
 ): Omit<MirroredPartitionStatus, 'partition'> {
@@ -192,7 +226,7 @@ function partitionStatus(
     aborted,
     isStopped,
     lag: mirrorPartitionLag({ endOffset, sourceEndOffset }, checkpoint),
-    problem: isStopped ? mirrorResyncAdvice(mirror, stopReason) : failure,
+    problem: isStopped ? stoppedTopicAdvice(image, entry, stopReason) : failure,
   };
 }
 

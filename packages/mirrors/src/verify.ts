@@ -142,8 +142,7 @@ class MirrorVerification {
     }
     if (unknown.length === 0) return;
     const more = unknown.length > 1 ? ` and ${unknown.length - 1} more` : '';
-    const advice =
-      'verify when the mirror has no lag and before its promotion, or resync the topic';
+    const advice = 'verify when the mirror has no lag and before its promotion';
     throw new MirrorSourceError(
       `cannot tell whether both sides are equal in ${unknown[0]}${more}: ${advice}`,
     );

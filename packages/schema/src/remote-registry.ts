@@ -81,7 +81,12 @@ export async function readRemoteSchemaRegistry(
     });
     histories.push(...(await Promise.all(reading)));
   }
-  return { defaults, subjects, versions: ordered(histories), unsupported: unsupported.sort() };
+  return {
+    defaults,
+    subjects,
+    versions: orderedByReferences(histories),
+    unsupported: unsupported.sort(),
+  };
 }
 
 /** Fetches the schema ids of all subjects in bulk. Returns undefined if the registry has no endpoint for that. */
@@ -200,7 +205,7 @@ const jsonOf = (value: unknown): string =>
   JSON.stringify(value, (_, each: unknown) => each ?? undefined) ?? '';
 
 /** Sorts versions so that each follows its references. Versions in a cycle of references come last. */
-function ordered(histories: RemoteSchemaVersion[][]): RemoteSchemaVersion[] {
+export function orderedByReferences(histories: RemoteSchemaVersion[][]): RemoteSchemaVersion[] {
   const waiting = new Set(histories.flat().map(subjectVersionText));
   const isReady = ({ subject, references }: RemoteSchemaVersion): boolean =>
     !qualifySchemaReferences(schemaContextOfSubject(subject), references).some((reference) =>

@@ -75,7 +75,7 @@ test('alter changes only what is named, and never drops a login', async () => {
      sasl.mechanism=SCRAM-SHA-256\nsasl.username=admin\nsasl.password=${credentials.sasl?.password}`,
   );
   await run(
-    `create safe --command-config ${file} --topics a{1,3},b --topics c --exclude x --rate 1MB/s --groups g.* --exclude-groups g1`,
+    `create safe --command-config ${file} --no-registry --topics a{1,3},b --topics c --exclude x --rate 1MB/s --groups g.* --exclude-groups g1`,
   );
   expect(await run(`alter safe --from ${source.kafka}`, 2)).toContain('add --command-config');
   await run('alter safe --exclude= --follow-log-start');

@@ -79,7 +79,7 @@ test('schemas keep their ids, and those of this cluster stay out of their way', 
   }
   for (const subject of ['shop.bills-value', 'shop/money.proto'])
     await there.schemas.delete({ subject, version: 1 });
-  expect((await create({}, true)).warnings.join()).toContain('--registry');
+  expect((await create({ registry: {} }, true)).warnings.join()).toContain('--registry');
   await expect(create({ registry: { ...registry, authorization: '' } })).rejects.toThrow(
     'HTTP 401',
   );

@@ -38,9 +38,25 @@ Between two Relevo clusters:
 const PATTERNS = `
 A pattern is a name, '*', or a regular expression for the whole name: 'shop.*'.
 Separate several with commas, or repeat the option.`;
+const WITHOUT_SCHEMAS = [
+  '--without-schemas',
+  'also if records need schemas that this cluster lacks',
+] as const;
 
 type Options = Readonly<
-  Partial<Record<'watch' | 'execute' | 'force' | 'deleteTopics' | 'asCopied' | 'cancel', boolean>>
+  Partial<
+    Record<
+      | 'watch'
+      | 'execute'
+      | 'force'
+      | 'deleteTopics'
+      | 'asCopied'
+      | 'cancel'
+      | 'dryRun'
+      | 'withoutSchemas',
+      boolean
+    >
+  >
 > & {
   readonly topics?: readonly string[];
   readonly quietTime?: number;
@@ -74,6 +90,7 @@ export function mirrorCommand(host: ProcessHost): Command {
       'how long the source must stand still (default: 3s)',
       (text) => parseDurationOption(text, '--quiet-time'),
     )
+    .option(...WITHOUT_SCHEMAS)
     .action(commandAction(host, promote));
   addForTopics(
     'failover',
@@ -81,6 +98,7 @@ export function mirrorCommand(host: ProcessHost): Command {
   )
     .option('--force', 'also if the source still answers')
     .option('--as-copied', 'keep all that was copied, although groups may then skip work')
+    .option('--dry-run', 'only show what it would cut')
     .action(commandAction(host, failover));
   addForTopics(
     'switch',
@@ -88,6 +106,7 @@ export function mirrorCommand(host: ProcessHost): Command {
   )
     .option('--execute', 'switch; writes pause until the clients connect here')
     .option('--cancel', 'end a switch that has not finished, and thaw the source')
+    .option(...WITHOUT_SCHEMAS)
     .action(commandAction(host, switchOver));
   withMirrorDefinitionOptions(
     add('rejoin', 'at an old site: follow the new one; only checks, unless --execute is given'),
@@ -216,11 +235,17 @@ async function verify(
 async function promote(
   { connect, out }: CommandContext,
   name: string,
-  { topics = [], execute = false, quietTime: quietMs = 0 }: Options,
+  { topics = [], execute = false, quietTime: quietMs = 0, withoutSchemas = false }: Options,
 ): Promise<void> {
   const { mirrors } = (await connect()).admin;
   if (!out.json) out.progress('checking that the source stands still…');
-  const plan = await mirrors.promote(name, { topics, execute, quietMs, onProgress: waiting(out) });
+  const plan = await mirrors.promote(name, {
+    topics,
+    execute,
+    quietMs,
+    withoutSchemas,
+    onProgress: waiting(out),
+  });
   if (!out.json) out.progressDone();
   out.result({ name, ...plan, executed: execute }, (shown) =>
     view.mirrorPlanText(shown, out.style),
@@ -240,11 +265,11 @@ async function promote(
 async function switchOver(
   context: CommandContext,
   name: string,
-  { topics = [], execute = false, cancel = false }: Options,
+  { topics = [], execute = false, cancel = false, withoutSchemas = false }: Options,
 ): Promise<void> {
   const { connect, out } = context;
   const { mirrors } = (await connect()).admin;
-  const options = { topics, execute, cancel, onProgress: waiting(out) };
+  const options = { topics, execute, cancel, withoutSchemas, onProgress: waiting(out) };
   const plan = await runSwitch(context, mirrors, name, options);
   if (!out.json) out.progressDone();
   const counted = formatCountWithNoun(plan.topics.length, 'topic');
@@ -306,9 +331,14 @@ async function rejoin(
 async function failover(
   { connect, out }: CommandContext,
   name: string,
-  { topics = [], force = false, asCopied = false }: Options,
+  { topics = [], force = false, asCopied = false, dryRun = false }: Options,
 ): Promise<void> {
   const { mirrors } = (await connect()).admin;
+  if (dryRun) {
+    const preview = await mirrors.previewFailover(name, { topics, force, asCopied });
+    out.result(preview, (shown) => view.mirrorFailoverPreviewText(shown, out.style));
+    return hint(out, 'nothing was changed');
+  }
   const promoted = await mirrors.failover(name, {
     topics,
     force,

@@ -33,8 +33,11 @@ function judgeMirror(mirror: MirrorStatus): DoctorFinding[] {
       .filter((one) => one.problem !== '' && (one.state === 'stopped') === isStopped)
       .map((one) => `topic "${one.name}": ${one.problem}`);
   if (state === 'paused') warn(['it is paused'], `to go on: relevo mirror resume ${name}`);
-  warn(troubled(true), `to copy stopped topics again: relevo mirror resync ${name}`);
   warn([...problems, ...troubled(false)], `for details: relevo mirror status ${name}`);
+  warn(
+    troubled(true),
+    `stopped topics do not go on by themselves; see: relevo mirror status ${name}`,
+  );
   const summary = `${state}, ${formatCountWithNoun(topics.length, 'topic')}, lag ${lag < 0 ? 'unknown' : lag}`;
   return findings.length > 0 ? findings : [okFinding('mirrors', name, summary)];
 }

@@ -74,7 +74,7 @@ export const withMirrorDefinitionOptions = (command: Command): Command =>
     .option('--no-acls', 'do not copy ACLs (the default)')
     .option(
       '--registry <urls>',
-      'copy schemas from any of these (default: schema.registry.url in the file)',
+      'copy schemas from any of these (default: schema.registry.url in the file, or "source": the registry of a Relevo source)',
     )
     .option('--no-registry', 'do not copy schemas')
     .option('--rate <bytes>', 'read at most this much per second, such as 50MiB; 0: no limit', rate)
@@ -116,10 +116,18 @@ export async function mirrorDefinitionFrom(
   const known = isFromFile ? [file, stored].find((one) => one?.registry?.url)?.registry : undefined;
   const [address, ...otherUrls] =
     url === undefined ? [known?.url ?? '', ...(known?.otherUrls ?? [])] : commaList(url || '');
+  // A Relevo source's own registry is read with the login of the source.
+  const isOwn = address === 'source';
   const registry = address
-    ? { ...(file?.registry ?? stored?.registry), url: address, otherUrls }
+    ? { ...(isOwn ? {} : (file?.registry ?? stored?.registry)), url: address, otherUrls }
     : undefined;
-  if (registry && stored?.registry?.isRedacted && !registry.authorization && !registry.tls?.key)
+  if (
+    registry &&
+    !isOwn &&
+    stored?.registry?.isRedacted &&
+    !registry.authorization &&
+    !registry.tls?.key
+  )
     warnings.push('the registry is now read without a login');
   if (source?.isRedacted || registry?.isRedacted) {
     const whose = source?.isRedacted ? 'source' : 'registry';
@@ -133,6 +141,6 @@ export async function mirrorDefinitionFrom(
   );
   const options =
     changes.length > 0 ? { ...stored?.options, ...Object.fromEntries(changes) } : undefined;
-  const isRemoved = stored !== undefined && (url === false || url === '');
+  const isRemoved = url === false || url === '';
   return { parts: { source, registry: isRemoved ? {} : registry, options }, warnings };
 }

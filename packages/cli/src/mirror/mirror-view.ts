@@ -78,7 +78,7 @@ export function mirrorStatusText(
   return [
     `mirror ${name} from ${sourceOf(status)}: ${style.bold(state)}`,
     ...(state === 'promoted' ? [] : [`${barOf(open) ?? ''}  ${pace}`.trim()]),
-    ...(status.moment ? [`a failover would take ${momentText(status.moment)}`] : []),
+    ...(status.moment ? [failoverForecast(status)] : []),
     '',
     formatTable(['topic', 'state', 'partitions', 'progress', 'lag'], rows, style),
     ...(topics.length > rowsMax
@@ -114,6 +114,34 @@ export function mirrorVerificationResultText(
   return lag === 0
     ? `${style.green('equal')}: ${compared}`
     : `${style.yellow('equal so far, but behind')}: ${compared}; the source has ${formatCountWithNoun(lag, 'more offset')}`;
+}
+
+/** Says how far a failover would go back, and what it would cut. */
+function failoverForecast({ moment, topics }: MirrorStatus): string {
+  const inside = topics.filter(({ failoverCut }) => failoverCut !== undefined);
+  const cuts = inside.flatMap(({ name, failoverCut = 0 }) =>
+    failoverCut === 0
+      ? []
+      : `${failoverCut < 0 ? 'an unknown number of offsets' : formatCountWithNoun(failoverCut, 'offset')} from ${name}`,
+  );
+  if (moment === undefined) return 'a failover would keep all that was copied';
+  const cut = cuts.length === 0 ? 'nothing' : shortened(cuts, 3).join(', ');
+  return `a failover would take ${momentText({ ...moment, isExact: inside.length > 0 })}, and cut ${cut}`;
+}
+
+export function mirrorFailoverPreviewText(status: MirrorStatus, style: TerminalStyle): string {
+  const rows = status.topics.map(({ name, failoverCut, lag }) => [
+    name,
+    failoverCut === undefined ? 'outside' : 'inside',
+    known(failoverCut ?? 0),
+    known(lag),
+  ]);
+  return [
+    formatTable(['topic', 'moment', 'offsets to cut and save', 'last known lag'], rows, style),
+    '',
+    failoverForecast(status),
+    ...status.warnings.map((warning) => `${style.yellow('warning:')} ${warning}`),
+  ].join('\n');
 }
 
 export function mirrorFailoverText(
@@ -154,15 +182,16 @@ export function mirrorFailoverText(
 function handoverLines(topics: readonly MirroredTopicStatus[]): string[] {
   const handovers = topics.flatMap(({ handover }) => handover ?? []);
   const moments = new Set(handovers.flatMap(({ moment }) => (moment ? momentText(moment) : [])));
-  const inexact = topics
-    .filter(({ handover }) => !handover?.moment?.isExact)
-    .map(({ name }) => name);
+  const inexact = topics.filter(({ handover }) => !handover?.moment?.isExact);
+  const names = countedNameListText(
+    inexact.map(({ name }) => name),
+    'topic',
+  );
+  const isCut = inexact.some(({ handover }) => handover?.savedTopic);
   return [
     ...[...moments].map((moment) => `the failover took ${moment}`),
     ...(inexact.length > 0
-      ? [
-          `transactions may be torn, since all that was copied stays in ${countedNameListText(inexact, 'topic')}`,
-        ]
+      ? [`transactions may be torn${isCut ? '' : ', since all that was copied stays'} in ${names}`]
       : []),
     ...mirrorSavedRecordsOf(topics).map(mirrorSavedRecordsText),
     ...handovers.flatMap(({ notes }) => notes),

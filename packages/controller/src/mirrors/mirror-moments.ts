@@ -39,11 +39,15 @@ export const NO_FAILOVER_POINT: MirrorFailoverPoint = {
 
 /** When a failover rolls back to a time before a topic existed, these offsets truncate that topic to empty. */
 export const EMPTY_TOPIC_FAILOVER_POINT: TopicFailoverPoint = {
-  starts: [0],
+  starts: [],
   stables: [0],
   ends: [0],
   isReached: true,
 };
+
+/** Whether a topic is newer than its mirror's failover point. Offsets that the source has reported list their starts. */
+export const isEmptyTopicFailoverPoint = ({ starts }: TopicFailoverPoint): boolean =>
+  starts.length === 0;
 
 /** Builds an id for a mirror's snapshot of group state. It starts with the metadata log index, to order the ids. */
 export const mirrorGroupSnapshotId = ({ index }: ClusterImage, unique: string): string =>

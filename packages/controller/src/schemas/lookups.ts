@@ -86,6 +86,10 @@ export const hasErasedVersion = ({ subjectSettings }: SchemasState, subject: str
 export const subjectNames = ({ subjects }: SchemasState): string[] =>
   bucketedMapEntries(subjects).map(([name]) => name);
 
+/** The highest id that a schema has or had, or 0. The next id may be far above it, after a mirror has skipped ids. */
+export const highestSchemaId = ({ schemas }: SchemasState): number =>
+  bucketedMapEntries(schemas).reduce((highest, [id]) => Math.max(highest, id), 0);
+
 export const hasSubject = ({ subjects }: SchemasState, subject: string): boolean =>
   bucketedMapGet(subjects, subject) !== undefined;
 

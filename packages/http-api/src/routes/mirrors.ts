@@ -28,6 +28,11 @@ const topic = z.object({
   problem: stringSchema,
   lag,
   stranded: numberSchema.describe('After a promotion, only the source has this many offsets.'),
+  failoverCut: numberSchema
+    .optional()
+    .describe(
+      'A failover would cut this many offsets. -1: unknown. Absent: the topic is outside the moment.',
+    ),
   partitions: z.array(partition),
   handover: z
     .object({

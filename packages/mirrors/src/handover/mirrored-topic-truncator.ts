@@ -135,7 +135,13 @@ export class MirroredTopicTruncator {
         : new Map<string, Uint8Array>();
       for (const note of await stateImport.apply(this.#link, state, entries)) this.#notes.add(note);
     }
-    const isWhole = short.size === 0 && entries.every((one) => one.moment?.isReached !== false);
+    const isWhole = short.size === 0;
+    const outside = toCut.length > 0 ? all.filter((one) => !toCut.includes(one)) : [];
+    for (const note of formatMessageWithNames(
+      'these topics were outside the moment, so they may lack records, also of work that groups count as done',
+      phase === 'rewinding' ? outside.map(({ topic }) => topic.name) : [],
+    ))
+      this.#notes.add(note);
     const inexact = all.filter(
       ({ cut }) => phase === 'rewinding' && !(cut.isConsistent && isWhole),
     );

@@ -39,6 +39,8 @@ export interface FailoverPoint {
   readonly isExact: boolean;
   readonly topics: ReadonlyMap<string, TopicAtFailoverPoint>;
   readonly committed: readonly number[];
+  /** Whether the source is Relevo, and had schemas in its own registry. */
+  readonly hasSchemas: boolean;
 }
 
 /** Reads failover points from a mirror's source. Calls must not overlap. */
@@ -92,7 +94,8 @@ export class FailoverPointReader {
       throw new MirrorSourceError(
         'a transaction with offsets is open at the source: let it end or time out',
       );
-    return { timeMs: answer.timeMs, isExact, committed, topics: byName(answer.topics) };
+    const { timeMs, hasSchemas } = answer;
+    return { timeMs, isExact, committed, hasSchemas, topics: byName(answer.topics) };
   }
 
   async #readInexact(
@@ -115,7 +118,13 @@ export class FailoverPointReader {
       stables: [],
       ends: ends.get(name) ?? [],
     }));
-    return { timeMs, isExact: false, committed: [], topics: byName(topics) };
+    return {
+      timeMs,
+      isExact: false,
+      committed: [],
+      hasSchemas: answer?.hasSchemas === true,
+      topics: byName(topics),
+    };
   }
 
   #replaceState(next: MirroredState): void {

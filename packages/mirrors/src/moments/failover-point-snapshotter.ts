@@ -40,6 +40,7 @@ import type {
   MetadataCatchUpWaiter,
 } from '../broker-services.ts';
 import { groupBy } from '../copy-support.ts';
+import { answerRegistryQuestion } from '../source-registry.ts';
 import { NEEDS_RELEVO_SOURCE_MESSAGE } from './ask-source.ts';
 import { AclFilteredInternalTopicReader } from './acl-filtered-internal-topic-reader.ts';
 import type { AclFilteredInternalTopicReaderDeps } from './acl-filtered-internal-topic-reader.ts';
@@ -61,7 +62,7 @@ export interface FailoverPointSnapshotterDeps
 
 type Allows = (
   operation: Parameters<AuthorizerAndAuditLog['allows']>[1],
-  type: 'topic' | 'group' | 'cluster',
+  type: Parameters<AuthorizerAndAuditLog['allows']>[2],
   name: string,
 ) => boolean;
 
@@ -101,7 +102,16 @@ export class FailoverPointSnapshotter {
     const rules = (hasRules ? [...this.#deps.image().acls.values()] : []).filter(
       ({ type }) => type === 'subject' || type === 'mqttTopic',
     );
-    return { ...answer, hasRules, rules, maskId: isMasked ? this.#masked.maskId(caller) : '' };
+    const schemas = answerRegistryQuestion(this.#deps.image(), question, (subject) =>
+      allows('readSchemas', 'subject', subject),
+    );
+    return {
+      ...answer,
+      ...schemas,
+      hasRules,
+      rules,
+      maskId: isMasked ? this.#masked.maskId(caller) : '',
+    };
   }
 
   /** Takes a snapshot of this cluster's own offsets, after its coordinators have committed pending writes. */

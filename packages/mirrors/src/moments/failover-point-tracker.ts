@@ -7,8 +7,9 @@
  * not pass its offsets. A topic that has no moment yet uses the source's current offsets as that
  * limit.
  *
- * Every selected topic must be copied up to a moment, even a stopped or new one, or a failover could
- * keep half a transaction. Topics that are no longer selected are not waited for.
+ * Every selected topic must be copied up to a moment, even a stopped one, or a failover could keep
+ * half a transaction. Only these are outside the moment: topics that are no longer selected, those
+ * in their first copy (`first-copies.ts`), and those that the source has lost (`lost-history.ts`).
  */
 import { shellOption } from '@relevo/base/shell-words';
 import { errorMessageOf } from '@relevo/base/errors';
@@ -28,9 +29,12 @@ import type {
   TopicFailoverPoint,
 } from '@relevo/controller/parts/mirrors';
 import { abridgedList } from '../copy-support.ts';
+import { sourceLossReason } from '../mirror-link.ts';
 import type { MirrorLink } from '../mirror-link.ts';
 import type { MirrorMetadataWriter } from '../mirror-metadata-writer.ts';
+import type { SchemaSyncScheduler } from '../schema-sync-scheduler.ts';
 import { topicsSelectedByMirror } from '../source-topics.ts';
+import { sourceTopicKey } from '../state/inexact-state.ts';
 import type { MirroredState, MirroredStateChanges } from '../state/source-state.ts';
 import type { MirrorClusterProgress } from '../status.ts';
 import { FailoverPointReader } from './failover-point-reader.ts';
@@ -39,6 +43,8 @@ import type {
   FailoverPointReaderDeps,
   TopicAtFailoverPoint,
 } from './failover-point-reader.ts';
+import { firstCopiesNotAwaited, hasPassedHold } from './first-copies.ts';
+import { hasLostHistory } from './lost-history.ts';
 import { MirroredStateWriter } from './stored-state.ts';
 import type { MirroredStateStorageDeps } from './stored-state.ts';
 
@@ -53,10 +59,13 @@ const LATE_AFTER_MS = 30_000;
  * truncated back to it. It is given up if the mirror reaches no newer point for this long.
  */
 const HOLD_MAX_MS = 3600_000;
+/** The offsets at which a topic outside the moment is held move on this often, since no failover returns to them. */
+const OUTSIDE_HOLD_MS = 10_000;
 
 export interface FailoverPointTrackerDeps
   extends FailoverPointReaderDeps, MirroredStateStorageDeps {
   readonly changes: MirrorMetadataWriter;
+  readonly schemas: SchemaSyncScheduler;
   readonly progress: () => Promise<MirrorClusterProgress>;
 }
 
@@ -67,6 +76,7 @@ interface Pending extends FailoverPoint {
   readonly changes: MirroredStateChanges;
   /** False if a failover cannot use these offsets, because compaction or deletion here may have passed them. */
   readonly isUsable: boolean;
+  readonly readMs: number;
 }
 
 export class FailoverPointTracker {
@@ -83,6 +93,7 @@ export class FailoverPointTracker {
   #reachedMs: number;
   /** When the mirror began to wait for its logs to reach newer offsets of the source; Infinity if it is not waiting. */
   #waitingMs = Infinity;
+  #outsideHeldMs = 0;
   #blocker = '';
 
   constructor(link: MirrorLink, deps: FailoverPointTrackerDeps) {
@@ -161,6 +172,7 @@ export class FailoverPointTracker {
     const entries = this.#stillMirroredTopics();
     this.#names = undefined;
     const moment = await this.#reader.read([...asked], false);
+    if (moment.hasSchemas) await this.#deps.schemas.beforeMoment();
     // List the source's topics again, and start over if there is a new one. The offsets just read
     // do not cover that topic, so a failover to them could keep only part of a transaction.
     this.#names = await this.#listNames(mirror);
@@ -170,8 +182,14 @@ export class FailoverPointTracker {
       return 0;
     }
     const isUsable = !moment.isExact || entries.every((one) => one.moment || !partOf(moment, one));
-    this.#pending.push({ ...moment, asked, isUsable, changes: this.#reader.takeChanges() });
     this.#readMs = this.#deps.clock.monotonicMs();
+    this.#pending.push({
+      ...moment,
+      asked,
+      isUsable,
+      readMs: this.#readMs,
+      changes: this.#reader.takeChanges(),
+    });
     this.#waitingMs = Math.min(this.#waitingMs, this.#readMs);
     return moment.isExact ? READ_EVERY_MS : Math.max(READ_EVERY_MS, this.#link.options.refreshMs);
   }
@@ -204,20 +222,33 @@ export class FailoverPointTracker {
     if (await this.#holdTopics(mirror)) return;
     const progress = await this.#deps.progress();
     const entries = new Map(this.#entries().map((one) => [one.name, one]));
-    const rejoined = this.#stillMirroredTopics().filter(({ cut }) => cut);
+    const followed = this.#stillMirroredTopics();
+    const rejoined = followed.filter(({ cut }) => cut);
+    const image = this.#deps.image();
+    const hadMoment = (image.mirrorMoments.get(mirror.name) ?? NO_FAILOVER_POINT).timeMs >= 0;
+    const lags = (entry: MirroredTopic, moment: Pending): boolean => {
+      const topic = partOf(moment, entry);
+      if (topic === undefined) return false;
+      return (
+        sourceLossReason(image, entry) !== undefined || !hasReached(entry, topic, moment, progress)
+      );
+    };
     const isReached = (moment: Pending): boolean => {
       // Skip this snapshot of the source if a local topic became a mirror after it was taken,
       // because it has no group offsets for that topic.
       if (rejoined.some(({ name }) => !moment.asked.has(name))) return false;
+      if (hasLostHistory(followed, (one) => isLostAt(moment, one))) return false;
+      const ageMs = clock.monotonicMs() - moment.readMs;
+      const mayLeaveOut =
+        moment.isExact && followed.some((one) => partOf(moment, one) && !lags(one, moment));
+      const outside = new Set(
+        mayLeaveOut ? firstCopiesNotAwaited(followed, { hadMoment, ageMs }, progress) : [],
+      );
       const behind = [...moment.topics.values()].filter((topic) => {
         if (!selectsTopic(topic.name)) return false;
         const entry = entries.get(topic.name);
         if (entry === undefined) return this.#names?.includes(topic.name) !== false;
-        return (
-          isTopicStillMirrored(entry) &&
-          partOf(moment, entry) &&
-          !hasReached(entry, topic, moment, progress)
-        );
+        return isTopicStillMirrored(entry) && !outside.has(entry) && lags(entry, moment);
       });
       if (behind.length > 0) this.#blocker = heldBy(this.#link, behind);
       return behind.length === 0;
@@ -229,12 +260,23 @@ export class FailoverPointTracker {
     const moment = passed.at(-1);
     if (moment === undefined) return;
     const { timeMs, committed, isExact, asked } = moment;
-    const state = await this.#writer.write(joined(passed));
+    const lost = [...entries.values()]
+      .filter((one) => isTopicStillMirrored(one) && !partOf(moment, one))
+      .map(({ name, sourceTopicId }) => sourceTopicKey(name, sourceTopicId));
+    const state = await this.#writer.write(joined(passed), lost);
+    const movesHolds = clock.monotonicMs() >= this.#outsideHeldMs + OUTSIDE_HOLD_MS;
+    if (movesHolds) this.#outsideHeldMs = clock.monotonicMs();
+    const offsetsFor = (one: MirroredTopic): TopicFailoverPoint | undefined => {
+      if (!isExact || !lags(one, moment)) return offsetsOf(moment, one, true);
+      return movesHolds || hasPassedHold(one, progress)
+        ? offsetsOf(moment, one, false)
+        : one.moment;
+    };
     const topics = [...entries.values()]
       .filter(({ name }) => asked.has(name) || !isExact || !selectsTopic(name))
       .map((one) => ({
         topicId: one.topicId,
-        moment: selectsTopic(one.name) ? offsetsOf(moment, one, true) : undefined,
+        moment: selectsTopic(one.name) ? offsetsFor(one) : undefined,
       }));
     await this.#commit(mirror, { ...state, timeMs, committed, hasAllTopics: isExact }, topics);
     [this.#reachedMs, this.#waitingMs] = [clock.monotonicMs(), Infinity];
@@ -252,11 +294,18 @@ export class FailoverPointTracker {
     if (latest === undefined) return false;
     // Measure the wait only up to the last answer from the source (`#readMs`). While the source is
     // down, the local logs do not grow, so delaying their compaction and deletion does no harm.
-    const isOverdue = this.#readMs > this.#waitingMs + HOLD_MAX_MS;
-    const topics = this.#stillMirroredTopics()
-      .filter((one) => isOverdue || one.moment === undefined)
+    const followed = this.#stillMirroredTopics();
+    const isKept = hasLostHistory(followed, (one) => isLostAt(latest, one));
+    const isOverdue = this.#readMs > this.#waitingMs + (isKept ? OUTSIDE_HOLD_MS : HOLD_MAX_MS);
+    // A topic whose records the source has lost does not grow here, so it need not give its moment up.
+    const grows = (one: MirroredTopic): boolean =>
+      !isLostAt(latest, one) && sourceLossReason(this.#deps.image(), one) === undefined;
+    const topics = followed
+      .filter((one) => (isOverdue && grows(one)) || one.moment === undefined)
       .map((one) => ({ topicId: one.topicId, moment: offsetsOf(latest, one, false) }))
-      .filter(({ moment }) => isOverdue || moment !== undefined);
+      .filter(
+        ({ topicId, moment }) => moment ?? this.#deps.image().mirroredTopics.get(topicId)?.moment,
+      );
     if (topics.length === 0) return false;
     this.#pending = this.#pending.map((one) => ({ ...one, isUsable: !one.isExact }));
     await this.#commit(mirror, { hasAllTopics: false }, topics);
@@ -311,6 +360,9 @@ function partOf(
   const topic = topics.get(name);
   return topic?.id === sourceTopicId ? topic : undefined;
 }
+
+const isLostAt = (moment: Pending, entry: MirroredTopic): boolean =>
+  moment.asked.has(entry.name) && !partOf(moment, entry);
 
 function offsetsOf(
   moment: FailoverPoint,

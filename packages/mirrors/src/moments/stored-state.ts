@@ -8,11 +8,15 @@ import { ApiError } from '@relevo/base/errors';
 import { uuidFromBytes } from '@relevo/base/ids';
 import type { InjectableIoPorts } from '@relevo/base/ports';
 import type { ClusterImage } from '@relevo/controller/image';
-import { mirrorGroupSnapshotId } from '@relevo/controller/mirrors/mirror-moments';
+import {
+  mirrorGroupSnapshotId,
+  NO_FAILOVER_POINT,
+} from '@relevo/controller/mirrors/mirror-moments';
 import type { MirrorFailoverPoint } from '@relevo/controller/parts/mirrors';
 import { StateEntriesCodec } from '@relevo/rpc/gen/cluster/mirror-peers';
 import type { MirroredStateChunkStore } from '../broker-services.ts';
 import type { MirroredState, MirroredStateChanges } from '../state/source-state.ts';
+import { stateOfTopics } from './lost-history.ts';
 
 const CHUNK_BYTES = 512 * 1024;
 /** A new snapshot is written when the changes since the last snapshot exceed its size by this many bytes. */
@@ -22,6 +26,9 @@ const SPARE_BYTES = 2 ** 20;
  * snapshot, so that deleted entries do not stay on disk.
  */
 const CHANGES_KEPT_MS = 300_000;
+/** Sets the entries of lost topics apart, because a new topic of the same name has the same keys at the source. */
+const LOST_PREFIX = 'lost ';
+const DAMAGED = "a part of the moment's groups and queues is missing";
 
 export interface MirroredStateStorageDeps extends Pick<InjectableIoPorts, 'clock' | 'random'> {
   readonly image: () => ClusterImage;
@@ -38,17 +45,23 @@ export class MirroredStateWriter {
   #written: StateRef | undefined;
   #roomBytes = 0;
   #snapshotDueMs = Infinity;
+  /** The ids of the lost topics whose entries the state has, joined. */
+  #lost = '';
 
   constructor(mirror: string, deps: MirroredStateStorageDeps) {
     this.#mirror = mirror;
     this.#deps = deps;
   }
 
-  /** Applies the changes to the state, and stores it. If storing fails, the next call includes these changes. */
-  async write(changes: MirroredStateChanges): Promise<StateRef> {
+  /**
+   * Applies the changes to the state, and stores it. If storing fails, the next call includes these
+   * changes. The topics with the ids in `lost`, which the source lacks, keep their stored entries.
+   */
+  async write(changes: MirroredStateChanges, lost: readonly string[] = []): Promise<StateRef> {
     const { image, clock, random, chunks } = this.#deps;
     const mirror = this.#mirror;
     apply(this.#state, changes);
+    if (lost.join() !== this.#lost) await this.#keep(lost);
     const nowMs = clock.monotonicMs();
     let [base, bytes] = [this.#written, encode(changes)];
     this.#written = undefined;
@@ -76,6 +89,21 @@ export class MirroredStateWriter {
     this.#written = { stateId, stateChunks: number };
     return this.#written;
   }
+
+  async #keep(lost: readonly string[]): Promise<void> {
+    this.#written = undefined;
+    const moment = this.#deps.image().mirrorMoments.get(this.#mirror) ?? NO_FAILOVER_POINT;
+    const stored = await readMirroredState(this.#deps, moment).catch((error: unknown) => {
+      // A damaged state has nothing to keep, and only a new one can replace it.
+      if (error instanceof ApiError && error.message === DAMAGED)
+        return new Map<string, Uint8Array>();
+      throw error;
+    });
+    for (const key of this.#state.keys()) if (key.startsWith(LOST_PREFIX)) this.#state.delete(key);
+    for (const [key, value] of stateOfTopics(stored, lost))
+      this.#state.set(key.startsWith(LOST_PREFIX) ? key : LOST_PREFIX + key, value);
+    this.#lost = lost.join();
+  }
 }
 
 export async function readMirroredState(
@@ -85,8 +113,7 @@ export async function readMirroredState(
   const parts = await Promise.all(
     Array.from({ length: stateChunks }, (_, number) => chunks.read({ mirror, stateId, number })),
   );
-  if (parts.some(({ length }) => length === 0))
-    throw new ApiError('STORAGE_ERROR', "a part of the moment's groups and queues is missing");
+  if (parts.some(({ length }) => length === 0)) throw new ApiError('STORAGE_ERROR', DAMAGED);
   // Concatenated Protobuf messages decode as one message, with their repeated fields appended.
   const { entries } = StateEntriesCodec.decode(concatBytes(parts));
   const state = new Map<string, Uint8Array>();

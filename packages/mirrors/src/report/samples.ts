@@ -6,9 +6,11 @@ import type { Clock } from '@relevo/base/ports';
 import { RECORD_BATCH_MAGIC, MAGIC_AT, baseOffsetAt } from '@relevo/record/batch-header';
 import type { CompressionCodecs } from '@relevo/record/compression';
 import { endOffsetOf } from '@relevo/record/validate';
+import type { SchemaId } from '@relevo/schema/framing';
 import { formatMessageWithNames } from '../copy-support.ts';
 import type { MirrorLink } from '../mirror-link.ts';
-import { firstOffsetNeedingSchema } from '../schema-use.ts';
+import { firstOffsetNeedingSchema, schemaIdsIn } from '../schema-use.ts';
+import { fetchSourceOffsets } from '../source-topics.ts';
 import { undefinedOnApiError } from '../source/source.ts';
 import type { SourceTopic } from '../source/source.ts';
 import type { MirrorTargetBrokerSettings } from './broker-settings.ts';
@@ -20,7 +22,7 @@ const SAMPLE_BYTES = 64 * 1024;
 const SAMPLING_MS = 5_000;
 const UNITS = ['B', 'kB', 'MB', 'GB', 'TB'];
 
-interface SamplesDeps {
+export interface SamplesDeps {
   readonly clock: Clock;
   readonly codecs: CompressionCodecs;
   readonly localSettings: MirrorTargetBrokerSettings;
@@ -73,9 +75,32 @@ export async function mirrorSourceSampleWarnings(
   ];
 }
 
+/** Returns the schema ids that the latest records of the source's topics name, by topic. */
+export async function sampledSchemaIds(
+  { clock, codecs }: SamplesDeps,
+  link: MirrorLink,
+  names: ReadonlySet<string>,
+): Promise<Map<string, Set<SchemaId>>> {
+  const topics = [...(await link.source.metadata([...names])).topics.values()];
+  const starts = await fetchSourceOffsets(link.source, topics, 'earliest');
+  const ends = await fetchSourceOffsets(link.source, topics, 'latest');
+  const endMs = clock.monotonicMs() + SAMPLING_MS;
+  const ids = new Map<string, Set<SchemaId>>();
+  for (const { name, partitions } of topics) {
+    if (clock.monotonicMs() >= endMs) break;
+    const batches = await sampleOf(link, {
+      partitions,
+      starts: starts.get(name) ?? [],
+      ends: ends.get(name) ?? [],
+    });
+    if (batches) ids.set(name, await schemaIdsIn(batches, codecs));
+  }
+  return ids;
+}
+
 async function sampleOf(
   { source }: MirrorLink,
-  { partitions, starts, ends }: SampledTopic,
+  { partitions, starts, ends }: Pick<SampledTopic, 'partitions' | 'starts' | 'ends'>,
 ): Promise<Uint8Array | undefined> {
   const at = ends.findIndex((end, index) => end > (starts[index] ?? 0));
   const partition = partitions[at];

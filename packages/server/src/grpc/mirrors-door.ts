@@ -23,6 +23,9 @@ export const mirrorsOverGrpc = (mirrors: MirrorAdmin): NodeComponent => ({
     createRpcRoute(methods.failOverMirror, (request, call) =>
       mirrors.failOver(caller(call), request),
     ),
+    createRpcRoute(methods.previewFailOverMirror, (request, call) =>
+      mirrors.previewFailOver(caller(call), request),
+    ),
     createRpcRoute(methods.switchMirror, (request, call) => mirrors.switch(caller(call), request)),
     createRpcRoute(methods.rejoinMirror, (request, call) => mirrors.rejoin(caller(call), request)),
     createRpcRoute(methods.verifyMirror, (request, stream, call) =>

@@ -193,7 +193,7 @@ test('an excluded topic leaves the moments, and its groups keep their place', ()
   }));
 
 test.each(['added', 'selected again', 'resynced'])(
-  'a large topic that is %s fails the status by name while it holds the moments',
+  'a large topic that is %s is outside the moment until it has caught up',
   (event) =>
     mirrored(async (stage) => {
       const { source, mirrors, world } = stage;
@@ -206,10 +206,15 @@ test.each(['added', 'selected again', 'resynced'])(
       await stage.untilMoment();
       await mirrors.alter('old', stage.definition({ bytesPerSecond: 1024 }));
       if (event === 'resynced') await mirrors.resync('old', { topics: ['large'] });
-      await world.sleep(40_000);
-      expect((await mirrors.status('old')).problems).toEqual([
-        expect.stringMatching(/no recent moment.*"large"/),
-      ]);
+      await source.write('orders', 0, 5);
+      await world.sleep(20_000);
+      const during = await mirrors.status('old');
+      expect(during).toMatchObject({
+        problems: [],
+        warnings: [expect.stringMatching(/outside the moment.*: large$/)],
+        topics: [{ name: 'large' }, { name: 'orders', lag: 0, failoverCut: 0 }],
+      });
+      expect(during.topics[0].failoverCut).toBeUndefined();
       await mirrors.alter('old', stage.definition());
       await stage.untilMoment();
       const status = await mirrors.status('old');

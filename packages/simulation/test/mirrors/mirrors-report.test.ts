@@ -144,7 +144,13 @@ test('the report names what applications would lack, and the bytes of tiered top
     for (const group of ['app', 'pg.connect']) await commit(source, group, 0);
     await source.create('framed', {});
     await source.producer.send({ topic: 'framed', value: Uint8Array.of(0, 0, 0, 0, 7, 2) });
-    const text = await report(stage, { topics: [topic, 'typed', 'framed'] });
+    const definition = {
+      ...stage.definition({ topics: [topic, 'typed', 'framed'] }),
+      registry: {},
+    };
+    const text = (
+      await stage.mirrors.create('old', definition, { validateOnly: true })
+    ).warnings.join('\n');
     expect.soft(text).toMatch(/--registry URL: framed$/m);
     expect.soft(text).toContain('--topics app.n.changelog,app.streams-topology');
     expect.soft(text).toContain('--topics pg.connect-status');

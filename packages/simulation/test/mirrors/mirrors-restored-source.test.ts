@@ -56,7 +56,8 @@ test.each([
     expect(await target.read('t')).toEqual(numbers(0, 20));
     expect((await stage.untilCopied('untouched')).state).toBe('mirroring');
     await expect(mirrors.promote('old', { execute: true })).rejects.toThrow('diverged');
-    await mirrors.resync('old');
+    await expect(mirrors.resync('old')).rejects.toThrow('last copy');
+    await mirrors.resync('old', { topics: ['t'] });
     await stage.untilCopied('t');
     await stage.expectEqual('t');
   }),

@@ -73,6 +73,7 @@ function Mirror({ name }: { name: string }): VNode {
               ),
               { title: 'Progress', cell: progressOf },
               column.figure('Lag', (row) => known(row.lag)),
+              column.figure('A failover cuts', (row) => known(row.failoverCut ?? -1)),
               column.prose('Problems', problemsOf),
             ]}
           />

@@ -19,7 +19,10 @@ import type { Method } from '@relevo/base/ports';
 
 export interface MirrorDefinition {
   readonly source: MirrorSource | undefined;
-  /** Absent: schemas are not copied. */
+  /**
+   * Absent: schemas are not copied. But a new mirror then gets the URL `source`, if both clusters are Relevo with
+   * metadata.version 23. A registry without a URL prevents that.
+   */
   readonly registry: MirrorRegistry | undefined;
   readonly options: MirrorOptions | undefined;
 }
@@ -367,6 +370,7 @@ function readMirrorTls(decoder: Decoder, end: number): MirrorTls {
 
 /** A registry with Confluent's API. */
 export interface MirrorRegistry {
+  /** `source` is a Relevo source's own registry, which is read over the mirror's connection. */
   readonly url: string;
   readonly tls: MirrorTls | undefined;
   /** The value of the header Authorization. */
@@ -1305,8 +1309,8 @@ function readMirrorStatus(decoder: Decoder, end: number): MirrorStatus {
 export interface FailoverMoment {
   readonly timeMs: number;
   /**
-   * Records, transactions, groups and queues are all of this time. Otherwise only groups and queues go back to it, and
-   * the topics keep what was copied.
+   * Records, transactions, groups and queues are all of this time. Otherwise some or all topics keep what was copied, and
+   * only their groups and queues go back.
    */
   readonly isExact: boolean;
 }
@@ -1458,6 +1462,10 @@ export interface MirroredTopicStatus {
   readonly stranded: number;
   readonly partitions: readonly MirroredPartitionStatus[];
   readonly handover: MirrorHandover | undefined;
+  /**
+   * A failover would cut this many offsets, and save their records. -1: unknown. Absent: the topic is outside the moment.
+   */
+  readonly failoverCut: number | undefined;
 }
 
 /** Creates a MirroredTopicStatus. Missing fields get proto3's default. */
@@ -1471,6 +1479,7 @@ export const mirroredTopicStatus = (
   stranded: init.stranded ?? 0,
   partitions: init.partitions ?? [],
   handover: init.handover,
+  failoverCut: init.failoverCut,
 });
 
 export const MirroredTopicStatusCodec: MessageCodec<MirroredTopicStatus> = messageCodec(
@@ -1490,6 +1499,7 @@ function sizeMirroredTopicStatus(message: MirroredTopicStatus, encoder: Encoder)
     size += 1 + encoder.close(encoder.open(), sizeMirroredPartitionStatus(item, encoder));
   if (message.handover !== undefined)
     size += 1 + encoder.close(encoder.open(), sizeMirrorHandover(message.handover, encoder));
+  if (message.failoverCut !== undefined) size += 1 + int64Size(message.failoverCut);
   return size;
 }
 
@@ -1524,6 +1534,10 @@ function writeMirroredTopicStatus(message: MirroredTopicStatus, encoder: Encoder
     encoder.nested();
     writeMirrorHandover(message.handover, encoder);
   }
+  if (message.failoverCut !== undefined) {
+    encoder.byte(64);
+    encoder.int64(message.failoverCut);
+  }
 }
 
 function readMirroredTopicStatus(decoder: Decoder, end: number): MirroredTopicStatus {
@@ -1534,6 +1548,7 @@ function readMirroredTopicStatus(decoder: Decoder, end: number): MirroredTopicSt
   let stranded: number = 0;
   const partitions: MirroredPartitionStatus[] = [];
   let handover: MirrorHandover | undefined = undefined;
+  let failoverCut: number | undefined = undefined;
   while (decoder.at < end) {
     const tag = decoder.uint32();
     switch (tag) {
@@ -1558,12 +1573,15 @@ function readMirroredTopicStatus(decoder: Decoder, end: number): MirroredTopicSt
       case 58:
         handover = readMirrorHandover(decoder, decoder.end());
         break;
+      case 64:
+        failoverCut = decoder.int64();
+        break;
       default:
         decoder.skip(tag);
     }
   }
   decoder.close(end);
-  return { name, state, problem, lag, stranded, partitions, handover };
+  return { name, state, problem, lag, stranded, partitions, handover, failoverCut };
 }
 
 export interface MirroredPartitionStatus {
@@ -1786,7 +1804,9 @@ function readMirrorAbort(decoder: Decoder, end: number): MirrorAbort {
 
 export interface ResyncMirrorRequest {
   readonly name: string;
-  /** Names or patterns. Empty: the stopped topics. */
+  /**
+   * Names or patterns. Empty: the stopped topics, but the call is refused if the source has lost records of one.
+   */
   readonly topics: readonly string[];
 }
 
@@ -1849,6 +1869,8 @@ export interface PromoteMirrorRequest {
   readonly execute: boolean;
   /** How long the source must stand still. 0: 3,000. At most 60,000. */
   readonly quietMs: number;
+  /** Without it, a topic is a blocker if its records need schemas that this cluster lacks. */
+  readonly withoutSchemas: boolean;
 }
 
 /** Creates a PromoteMirrorRequest. Missing fields get proto3's default. */
@@ -1859,6 +1881,7 @@ export const promoteMirrorRequest = (
   topics: init.topics ?? [],
   execute: init.execute ?? false,
   quietMs: init.quietMs ?? 0,
+  withoutSchemas: init.withoutSchemas ?? false,
 });
 
 export const PromoteMirrorRequestCodec: MessageCodec<PromoteMirrorRequest> = messageCodec(
@@ -1873,6 +1896,7 @@ function sizePromoteMirrorRequest(message: PromoteMirrorRequest, encoder: Encode
   for (const item of message.topics) size += 1 + encoder.stringSize(item);
   if (message.execute) size += 1 + 1;
   if (message.quietMs !== 0) size += 1 + int32Size(message.quietMs);
+  if (message.withoutSchemas) size += 1 + 1;
   return size;
 }
 
@@ -1893,6 +1917,10 @@ function writePromoteMirrorRequest(message: PromoteMirrorRequest, encoder: Encod
     encoder.byte(32);
     encoder.int32(message.quietMs);
   }
+  if (message.withoutSchemas) {
+    encoder.byte(40);
+    encoder.bool(message.withoutSchemas);
+  }
 }
 
 function readPromoteMirrorRequest(decoder: Decoder, end: number): PromoteMirrorRequest {
@@ -1900,6 +1928,7 @@ function readPromoteMirrorRequest(decoder: Decoder, end: number): PromoteMirrorR
   const topics: string[] = [];
   let execute: boolean = false;
   let quietMs: number = 0;
+  let withoutSchemas: boolean = false;
   while (decoder.at < end) {
     const tag = decoder.uint32();
     switch (tag) {
@@ -1915,12 +1944,15 @@ function readPromoteMirrorRequest(decoder: Decoder, end: number): PromoteMirrorR
       case 32:
         quietMs = decoder.int32();
         break;
+      case 40:
+        withoutSchemas = decoder.bool();
+        break;
       default:
         decoder.skip(tag);
     }
   }
   decoder.close(end);
-  return { name, topics, execute, quietMs };
+  return { name, topics, execute, quietMs, withoutSchemas };
 }
 
 export interface FailOverMirrorRequest {
@@ -2016,6 +2048,8 @@ export interface SwitchMirrorRequest {
    * Ends a switch that has not finished, and thaws its topics at the source. Refused if they are all promoted.
    */
   readonly cancel: boolean;
+  /** As in PromoteMirrorRequest. */
+  readonly withoutSchemas: boolean;
 }
 
 /** Creates a SwitchMirrorRequest. Missing fields get proto3's default. */
@@ -2026,6 +2060,7 @@ export const switchMirrorRequest = (
   topics: init.topics ?? [],
   execute: init.execute ?? false,
   cancel: init.cancel ?? false,
+  withoutSchemas: init.withoutSchemas ?? false,
 });
 
 export const SwitchMirrorRequestCodec: MessageCodec<SwitchMirrorRequest> = messageCodec(
@@ -2040,6 +2075,7 @@ function sizeSwitchMirrorRequest(message: SwitchMirrorRequest, encoder: Encoder)
   for (const item of message.topics) size += 1 + encoder.stringSize(item);
   if (message.execute) size += 1 + 1;
   if (message.cancel) size += 1 + 1;
+  if (message.withoutSchemas) size += 1 + 1;
   return size;
 }
 
@@ -2060,6 +2096,10 @@ function writeSwitchMirrorRequest(message: SwitchMirrorRequest, encoder: Encoder
     encoder.byte(32);
     encoder.bool(message.cancel);
   }
+  if (message.withoutSchemas) {
+    encoder.byte(40);
+    encoder.bool(message.withoutSchemas);
+  }
 }
 
 function readSwitchMirrorRequest(decoder: Decoder, end: number): SwitchMirrorRequest {
@@ -2067,6 +2107,7 @@ function readSwitchMirrorRequest(decoder: Decoder, end: number): SwitchMirrorReq
   const topics: string[] = [];
   let execute: boolean = false;
   let cancel: boolean = false;
+  let withoutSchemas: boolean = false;
   while (decoder.at < end) {
     const tag = decoder.uint32();
     switch (tag) {
@@ -2082,12 +2123,15 @@ function readSwitchMirrorRequest(decoder: Decoder, end: number): SwitchMirrorReq
       case 32:
         cancel = decoder.bool();
         break;
+      case 40:
+        withoutSchemas = decoder.bool();
+        break;
       default:
         decoder.skip(tag);
     }
   }
   decoder.close(end);
-  return { name, topics, execute, cancel };
+  return { name, topics, execute, cancel, withoutSchemas };
 }
 
 export interface RejoinMirrorRequest {
@@ -2390,6 +2434,10 @@ export interface MirrorsService {
    */
   readonly failOverMirror: Method<FailOverMirrorRequest, MirrorTopicNames, 'unary'>;
   /**
+   * Changes nothing. Returns the status with only the topics that FailOverMirror would take, and what it would cut.
+   */
+  readonly previewFailOverMirror: Method<FailOverMirrorRequest, MirrorStatus, 'unary'>;
+  /**
    * Like PromoteMirror, but first freezes the topics at the source. Both clusters must be Relevo with metadata.version 17.
    */
   readonly switchMirror: Method<SwitchMirrorRequest, MirrorPlan, 'unary'>;
@@ -2450,6 +2498,13 @@ export const MirrorsService: MirrorsService = {
     audience: 'client',
     request: fromClients(FailOverMirrorRequestCodec),
     response: MirrorTopicNamesCodec,
+  },
+  previewFailOverMirror: {
+    path: '/relevo.client.v1.Mirrors/PreviewFailOverMirror',
+    kind: 'unary',
+    audience: 'client',
+    request: fromClients(FailOverMirrorRequestCodec),
+    response: MirrorStatusCodec,
   },
   switchMirror: {
     path: '/relevo.client.v1.Mirrors/SwitchMirror',

@@ -40,6 +40,10 @@ export interface SourceQuestion {
   readonly takesMasked: boolean;
   /** Only read these partitions of `masked_topics`. The broker must lead them. */
   readonly positions: readonly MaskedPosition[];
+  /** Also list the schema registry. Needs metadata.version 23. */
+  readonly wantsRegistry: boolean;
+  /** Also send the schemas of these listed versions. */
+  readonly schemas: readonly SourceSubjectVersion[];
 }
 
 /** Creates a SourceQuestion. Missing fields get proto3's default. */
@@ -51,6 +55,8 @@ export const sourceQuestion = (init: Partial<SourceQuestion> = {}): SourceQuesti
   wantsRules: init.wantsRules ?? false,
   takesMasked: init.takesMasked ?? false,
   positions: init.positions ?? [],
+  wantsRegistry: init.wantsRegistry ?? false,
+  schemas: init.schemas ?? [],
 });
 
 export const SourceQuestionCodec: MessageCodec<SourceQuestion> = messageCodec(
@@ -69,6 +75,9 @@ function sizeSourceQuestion(message: SourceQuestion, encoder: Encoder): number {
   if (message.takesMasked) size += 1 + 1;
   for (const item of message.positions)
     size += 1 + encoder.close(encoder.open(), sizeMaskedPosition(item, encoder));
+  if (message.wantsRegistry) size += 1 + 1;
+  for (const item of message.schemas)
+    size += 1 + encoder.close(encoder.open(), sizeSourceSubjectVersion(item, encoder));
   return size;
 }
 
@@ -102,6 +111,15 @@ function writeSourceQuestion(message: SourceQuestion, encoder: Encoder): void {
     encoder.nested();
     writeMaskedPosition(item, encoder);
   }
+  if (message.wantsRegistry) {
+    encoder.byte(64);
+    encoder.bool(message.wantsRegistry);
+  }
+  for (const item of message.schemas) {
+    encoder.byte(74);
+    encoder.nested();
+    writeSourceSubjectVersion(item, encoder);
+  }
 }
 
 function readSourceQuestion(decoder: Decoder, end: number): SourceQuestion {
@@ -112,6 +130,8 @@ function readSourceQuestion(decoder: Decoder, end: number): SourceQuestion {
   let wantsRules: boolean = false;
   let takesMasked: boolean = false;
   const positions: MaskedPosition[] = [];
+  let wantsRegistry: boolean = false;
+  const schemas: SourceSubjectVersion[] = [];
   while (decoder.at < end) {
     const tag = decoder.uint32();
     switch (tag) {
@@ -136,12 +156,28 @@ function readSourceQuestion(decoder: Decoder, end: number): SourceQuestion {
       case 58:
         positions.push(readMaskedPosition(decoder, decoder.end()));
         break;
+      case 64:
+        wantsRegistry = decoder.bool();
+        break;
+      case 74:
+        schemas.push(readSourceSubjectVersion(decoder, decoder.end()));
+        break;
       default:
         decoder.skip(tag);
     }
   }
   decoder.close(end);
-  return { topics, wantsMoment, isFinal, thawAfter, wantsRules, takesMasked, positions };
+  return {
+    topics,
+    wantsMoment,
+    isFinal,
+    thawAfter,
+    wantsRules,
+    takesMasked,
+    positions,
+    wantsRegistry,
+    schemas,
+  };
 }
 
 export interface SourceAnswer {
@@ -167,6 +203,12 @@ export interface SourceAnswer {
   readonly maskId: string;
   /** In the order of `positions`. The list ends early if the answer is full. */
   readonly reads: readonly MaskedRead[];
+  /** Absent: it was not asked for, or the source is too old. */
+  readonly registry: SourceRegistry | undefined;
+  /** In the order of the question. The list ends early if the answer is full. */
+  readonly schemas: readonly SourceSchema[];
+  /** The registry is not empty. */
+  readonly hasSchemas: boolean;
 }
 
 /** Creates a SourceAnswer. Missing fields get proto3's default. */
@@ -182,6 +224,9 @@ export const sourceAnswer = (init: Partial<SourceAnswer> = {}): SourceAnswer => 
   maskedTopics: init.maskedTopics ?? [],
   maskId: init.maskId ?? '',
   reads: init.reads ?? [],
+  registry: init.registry,
+  schemas: init.schemas ?? [],
+  hasSchemas: init.hasSchemas ?? false,
 });
 
 export const SourceAnswerCodec: MessageCodec<SourceAnswer> = messageCodec(
@@ -208,6 +253,11 @@ function sizeSourceAnswer(message: SourceAnswer, encoder: Encoder): number {
   if (message.maskId !== '') size += 1 + encoder.stringSize(message.maskId);
   for (const item of message.reads)
     size += 1 + encoder.close(encoder.open(), sizeMaskedRead(item, encoder));
+  if (message.registry !== undefined)
+    size += 1 + encoder.close(encoder.open(), sizeSourceRegistry(message.registry, encoder));
+  for (const item of message.schemas)
+    size += 1 + encoder.close(encoder.open(), sizeSourceSchema(item, encoder));
+  if (message.hasSchemas) size += 1 + 1;
   return size;
 }
 
@@ -261,6 +311,20 @@ function writeSourceAnswer(message: SourceAnswer, encoder: Encoder): void {
     encoder.nested();
     writeMaskedRead(item, encoder);
   }
+  if (message.registry !== undefined) {
+    encoder.byte(98);
+    encoder.nested();
+    writeSourceRegistry(message.registry, encoder);
+  }
+  for (const item of message.schemas) {
+    encoder.byte(106);
+    encoder.nested();
+    writeSourceSchema(item, encoder);
+  }
+  if (message.hasSchemas) {
+    encoder.byte(112);
+    encoder.bool(message.hasSchemas);
+  }
 }
 
 function readSourceAnswer(decoder: Decoder, end: number): SourceAnswer {
@@ -275,6 +339,9 @@ function readSourceAnswer(decoder: Decoder, end: number): SourceAnswer {
   const maskedTopics: string[] = [];
   let maskId: string = '';
   const reads: MaskedRead[] = [];
+  let registry: SourceRegistry | undefined = undefined;
+  const schemas: SourceSchema[] = [];
+  let hasSchemas: boolean = false;
   while (decoder.at < end) {
     const tag = decoder.uint32();
     switch (tag) {
@@ -311,6 +378,15 @@ function readSourceAnswer(decoder: Decoder, end: number): SourceAnswer {
       case 90:
         reads.push(readMaskedRead(decoder, decoder.end()));
         break;
+      case 98:
+        registry = readSourceRegistry(decoder, decoder.end());
+        break;
+      case 106:
+        schemas.push(readSourceSchema(decoder, decoder.end()));
+        break;
+      case 112:
+        hasSchemas = decoder.bool();
+        break;
       default:
         decoder.skip(tag);
     }
@@ -328,7 +404,487 @@ function readSourceAnswer(decoder: Decoder, end: number): SourceAnswer {
     maskedTopics,
     maskId,
     reads,
+    registry,
+    schemas,
+    hasSchemas,
   };
+}
+
+export interface SourceRegistry {
+  /** Those that the caller may read. */
+  readonly subjects: readonly SourceSubject[];
+  /** There are others. */
+  readonly hasHidden: boolean;
+  /** The highest id of any schema, and the id after which the next one is handed out. */
+  readonly highestId: number;
+  readonly lastId: number;
+}
+
+/** Creates a SourceRegistry. Missing fields get proto3's default. */
+export const sourceRegistry = (init: Partial<SourceRegistry> = {}): SourceRegistry => ({
+  subjects: init.subjects ?? [],
+  hasHidden: init.hasHidden ?? false,
+  highestId: init.highestId ?? 0,
+  lastId: init.lastId ?? 0,
+});
+
+export const SourceRegistryCodec: MessageCodec<SourceRegistry> = messageCodec(
+  sizeSourceRegistry,
+  writeSourceRegistry,
+  readSourceRegistry,
+);
+
+function sizeSourceRegistry(message: SourceRegistry, encoder: Encoder): number {
+  let size = 0;
+  for (const item of message.subjects)
+    size += 1 + encoder.close(encoder.open(), sizeSourceSubject(item, encoder));
+  if (message.hasHidden) size += 1 + 1;
+  if (message.highestId !== 0) size += 1 + int32Size(message.highestId);
+  if (message.lastId !== 0) size += 1 + int32Size(message.lastId);
+  return size;
+}
+
+function writeSourceRegistry(message: SourceRegistry, encoder: Encoder): void {
+  for (const item of message.subjects) {
+    encoder.byte(10);
+    encoder.nested();
+    writeSourceSubject(item, encoder);
+  }
+  if (message.hasHidden) {
+    encoder.byte(16);
+    encoder.bool(message.hasHidden);
+  }
+  if (message.highestId !== 0) {
+    encoder.byte(24);
+    encoder.int32(message.highestId);
+  }
+  if (message.lastId !== 0) {
+    encoder.byte(32);
+    encoder.int32(message.lastId);
+  }
+}
+
+function readSourceRegistry(decoder: Decoder, end: number): SourceRegistry {
+  const subjects: SourceSubject[] = [];
+  let hasHidden: boolean = false;
+  let highestId: number = 0;
+  let lastId: number = 0;
+  while (decoder.at < end) {
+    const tag = decoder.uint32();
+    switch (tag) {
+      case 10:
+        subjects.push(readSourceSubject(decoder, decoder.end()));
+        break;
+      case 16:
+        hasHidden = decoder.bool();
+        break;
+      case 24:
+        highestId = decoder.int32();
+        break;
+      case 32:
+        lastId = decoder.int32();
+        break;
+      default:
+        decoder.skip(tag);
+    }
+  }
+  decoder.close(end);
+  return { subjects, hasHidden, highestId, lastId };
+}
+
+export interface SourceSubject {
+  readonly name: string;
+  /** These two may be inherited. */
+  readonly compatibility: string;
+  readonly normalize: string;
+  readonly versions: readonly SourceVersion[];
+}
+
+/** Creates a SourceSubject. Missing fields get proto3's default. */
+export const sourceSubject = (init: Partial<SourceSubject> = {}): SourceSubject => ({
+  name: init.name ?? '',
+  compatibility: init.compatibility ?? '',
+  normalize: init.normalize ?? '',
+  versions: init.versions ?? [],
+});
+
+export const SourceSubjectCodec: MessageCodec<SourceSubject> = messageCodec(
+  sizeSourceSubject,
+  writeSourceSubject,
+  readSourceSubject,
+);
+
+function sizeSourceSubject(message: SourceSubject, encoder: Encoder): number {
+  let size = 0;
+  if (message.name !== '') size += 1 + encoder.stringSize(message.name);
+  if (message.compatibility !== '') size += 1 + encoder.stringSize(message.compatibility);
+  if (message.normalize !== '') size += 1 + encoder.stringSize(message.normalize);
+  for (const item of message.versions)
+    size += 1 + encoder.close(encoder.open(), sizeSourceVersion(item, encoder));
+  return size;
+}
+
+function writeSourceSubject(message: SourceSubject, encoder: Encoder): void {
+  if (message.name !== '') {
+    encoder.byte(10);
+    encoder.string(message.name);
+  }
+  if (message.compatibility !== '') {
+    encoder.byte(18);
+    encoder.string(message.compatibility);
+  }
+  if (message.normalize !== '') {
+    encoder.byte(26);
+    encoder.string(message.normalize);
+  }
+  for (const item of message.versions) {
+    encoder.byte(34);
+    encoder.nested();
+    writeSourceVersion(item, encoder);
+  }
+}
+
+function readSourceSubject(decoder: Decoder, end: number): SourceSubject {
+  let name: string = '';
+  let compatibility: string = '';
+  let normalize: string = '';
+  const versions: SourceVersion[] = [];
+  while (decoder.at < end) {
+    const tag = decoder.uint32();
+    switch (tag) {
+      case 10:
+        name = decoder.string();
+        break;
+      case 18:
+        compatibility = decoder.string();
+        break;
+      case 26:
+        normalize = decoder.string();
+        break;
+      case 34:
+        versions.push(readSourceVersion(decoder, decoder.end()));
+        break;
+      default:
+        decoder.skip(tag);
+    }
+  }
+  decoder.close(end);
+  return { name, compatibility, normalize, versions };
+}
+
+export interface SourceVersion {
+  readonly version: number;
+  readonly id: number;
+  readonly guid: string;
+  readonly deleted: boolean;
+}
+
+/** Creates a SourceVersion. Missing fields get proto3's default. */
+export const sourceVersion = (init: Partial<SourceVersion> = {}): SourceVersion => ({
+  version: init.version ?? 0,
+  id: init.id ?? 0,
+  guid: init.guid ?? '',
+  deleted: init.deleted ?? false,
+});
+
+export const SourceVersionCodec: MessageCodec<SourceVersion> = messageCodec(
+  sizeSourceVersion,
+  writeSourceVersion,
+  readSourceVersion,
+);
+
+function sizeSourceVersion(message: SourceVersion, encoder: Encoder): number {
+  let size = 0;
+  if (message.version !== 0) size += 1 + int32Size(message.version);
+  if (message.id !== 0) size += 1 + int32Size(message.id);
+  if (message.guid !== '') size += 1 + encoder.stringSize(message.guid);
+  if (message.deleted) size += 1 + 1;
+  return size;
+}
+
+function writeSourceVersion(message: SourceVersion, encoder: Encoder): void {
+  if (message.version !== 0) {
+    encoder.byte(8);
+    encoder.int32(message.version);
+  }
+  if (message.id !== 0) {
+    encoder.byte(16);
+    encoder.int32(message.id);
+  }
+  if (message.guid !== '') {
+    encoder.byte(26);
+    encoder.string(message.guid);
+  }
+  if (message.deleted) {
+    encoder.byte(32);
+    encoder.bool(message.deleted);
+  }
+}
+
+function readSourceVersion(decoder: Decoder, end: number): SourceVersion {
+  let version: number = 0;
+  let id: number = 0;
+  let guid: string = '';
+  let deleted: boolean = false;
+  while (decoder.at < end) {
+    const tag = decoder.uint32();
+    switch (tag) {
+      case 8:
+        version = decoder.int32();
+        break;
+      case 16:
+        id = decoder.int32();
+        break;
+      case 26:
+        guid = decoder.string();
+        break;
+      case 32:
+        deleted = decoder.bool();
+        break;
+      default:
+        decoder.skip(tag);
+    }
+  }
+  decoder.close(end);
+  return { version, id, guid, deleted };
+}
+
+export interface SourceSubjectVersion {
+  readonly subject: string;
+  readonly version: number;
+}
+
+/** Creates a SourceSubjectVersion. Missing fields get proto3's default. */
+export const sourceSubjectVersion = (
+  init: Partial<SourceSubjectVersion> = {},
+): SourceSubjectVersion => ({
+  subject: init.subject ?? '',
+  version: init.version ?? 0,
+});
+
+export const SourceSubjectVersionCodec: MessageCodec<SourceSubjectVersion> = messageCodec(
+  sizeSourceSubjectVersion,
+  writeSourceSubjectVersion,
+  readSourceSubjectVersion,
+);
+
+function sizeSourceSubjectVersion(message: SourceSubjectVersion, encoder: Encoder): number {
+  let size = 0;
+  if (message.subject !== '') size += 1 + encoder.stringSize(message.subject);
+  if (message.version !== 0) size += 1 + int32Size(message.version);
+  return size;
+}
+
+function writeSourceSubjectVersion(message: SourceSubjectVersion, encoder: Encoder): void {
+  if (message.subject !== '') {
+    encoder.byte(10);
+    encoder.string(message.subject);
+  }
+  if (message.version !== 0) {
+    encoder.byte(16);
+    encoder.int32(message.version);
+  }
+}
+
+function readSourceSubjectVersion(decoder: Decoder, end: number): SourceSubjectVersion {
+  let subject: string = '';
+  let version: number = 0;
+  while (decoder.at < end) {
+    const tag = decoder.uint32();
+    switch (tag) {
+      case 10:
+        subject = decoder.string();
+        break;
+      case 16:
+        version = decoder.int32();
+        break;
+      default:
+        decoder.skip(tag);
+    }
+  }
+  decoder.close(end);
+  return { subject, version };
+}
+
+export interface SourceSchema {
+  readonly type: string;
+  readonly text: string;
+  readonly references: readonly SourceReference[];
+  readonly metadata: string;
+  readonly ruleSet: string;
+  /**
+   * A version that was deleted permanently since it was listed may have another schema by now.
+   */
+  readonly id: number;
+  readonly guid: string;
+}
+
+/** Creates a SourceSchema. Missing fields get proto3's default. */
+export const sourceSchema = (init: Partial<SourceSchema> = {}): SourceSchema => ({
+  type: init.type ?? '',
+  text: init.text ?? '',
+  references: init.references ?? [],
+  metadata: init.metadata ?? '',
+  ruleSet: init.ruleSet ?? '',
+  id: init.id ?? 0,
+  guid: init.guid ?? '',
+});
+
+export const SourceSchemaCodec: MessageCodec<SourceSchema> = messageCodec(
+  sizeSourceSchema,
+  writeSourceSchema,
+  readSourceSchema,
+);
+
+function sizeSourceSchema(message: SourceSchema, encoder: Encoder): number {
+  let size = 0;
+  if (message.type !== '') size += 1 + encoder.stringSize(message.type);
+  if (message.text !== '') size += 1 + encoder.stringSize(message.text);
+  for (const item of message.references)
+    size += 1 + encoder.close(encoder.open(), sizeSourceReference(item, encoder));
+  if (message.metadata !== '') size += 1 + encoder.stringSize(message.metadata);
+  if (message.ruleSet !== '') size += 1 + encoder.stringSize(message.ruleSet);
+  if (message.id !== 0) size += 1 + int32Size(message.id);
+  if (message.guid !== '') size += 1 + encoder.stringSize(message.guid);
+  return size;
+}
+
+function writeSourceSchema(message: SourceSchema, encoder: Encoder): void {
+  if (message.type !== '') {
+    encoder.byte(10);
+    encoder.string(message.type);
+  }
+  if (message.text !== '') {
+    encoder.byte(18);
+    encoder.string(message.text);
+  }
+  for (const item of message.references) {
+    encoder.byte(26);
+    encoder.nested();
+    writeSourceReference(item, encoder);
+  }
+  if (message.metadata !== '') {
+    encoder.byte(34);
+    encoder.string(message.metadata);
+  }
+  if (message.ruleSet !== '') {
+    encoder.byte(42);
+    encoder.string(message.ruleSet);
+  }
+  if (message.id !== 0) {
+    encoder.byte(48);
+    encoder.int32(message.id);
+  }
+  if (message.guid !== '') {
+    encoder.byte(58);
+    encoder.string(message.guid);
+  }
+}
+
+function readSourceSchema(decoder: Decoder, end: number): SourceSchema {
+  let type: string = '';
+  let text: string = '';
+  const references: SourceReference[] = [];
+  let metadata: string = '';
+  let ruleSet: string = '';
+  let id: number = 0;
+  let guid: string = '';
+  while (decoder.at < end) {
+    const tag = decoder.uint32();
+    switch (tag) {
+      case 10:
+        type = decoder.string();
+        break;
+      case 18:
+        text = decoder.string();
+        break;
+      case 26:
+        references.push(readSourceReference(decoder, decoder.end()));
+        break;
+      case 34:
+        metadata = decoder.string();
+        break;
+      case 42:
+        ruleSet = decoder.string();
+        break;
+      case 48:
+        id = decoder.int32();
+        break;
+      case 58:
+        guid = decoder.string();
+        break;
+      default:
+        decoder.skip(tag);
+    }
+  }
+  decoder.close(end);
+  return { type, text, references, metadata, ruleSet, id, guid };
+}
+
+export interface SourceReference {
+  readonly name: string;
+  readonly subject: string;
+  readonly version: number;
+}
+
+/** Creates a SourceReference. Missing fields get proto3's default. */
+export const sourceReference = (init: Partial<SourceReference> = {}): SourceReference => ({
+  name: init.name ?? '',
+  subject: init.subject ?? '',
+  version: init.version ?? 0,
+});
+
+export const SourceReferenceCodec: MessageCodec<SourceReference> = messageCodec(
+  sizeSourceReference,
+  writeSourceReference,
+  readSourceReference,
+);
+
+function sizeSourceReference(message: SourceReference, encoder: Encoder): number {
+  let size = 0;
+  if (message.name !== '') size += 1 + encoder.stringSize(message.name);
+  if (message.subject !== '') size += 1 + encoder.stringSize(message.subject);
+  if (message.version !== 0) size += 1 + int32Size(message.version);
+  return size;
+}
+
+function writeSourceReference(message: SourceReference, encoder: Encoder): void {
+  if (message.name !== '') {
+    encoder.byte(10);
+    encoder.string(message.name);
+  }
+  if (message.subject !== '') {
+    encoder.byte(18);
+    encoder.string(message.subject);
+  }
+  if (message.version !== 0) {
+    encoder.byte(24);
+    encoder.int32(message.version);
+  }
+}
+
+function readSourceReference(decoder: Decoder, end: number): SourceReference {
+  let name: string = '';
+  let subject: string = '';
+  let version: number = 0;
+  while (decoder.at < end) {
+    const tag = decoder.uint32();
+    switch (tag) {
+      case 10:
+        name = decoder.string();
+        break;
+      case 18:
+        subject = decoder.string();
+        break;
+      case 24:
+        version = decoder.int32();
+        break;
+      default:
+        decoder.skip(tag);
+    }
+  }
+  decoder.close(end);
+  return { name, subject, version };
 }
 
 export interface SourceRule {

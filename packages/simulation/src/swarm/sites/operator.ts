@@ -351,9 +351,11 @@ export class SiteFailoverOperator {
         bootstrap: cluster.members.map((id) => `${cluster.hostOf(id)}:${SIMULATED_KAFKA_PORT}`),
       },
       options: { topics: ['*'], refreshMs: 2_000 },
-      ...(this.#plan.applications.includes('schemas') && {
-        registry: { url: `http://${cluster.addressOf(0)}` },
-      }),
+      // Without a URL, the mirror reads the source's own registry.
+      ...(this.#plan.applications.includes('schemas') &&
+        this.#plan.distanceMs === 2 && {
+          registry: { url: `http://${cluster.addressOf(0)}` },
+        }),
     };
   }
 
