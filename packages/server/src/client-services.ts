@@ -283,6 +283,7 @@ function buildRecords({ config, node, env }: Wiring, built: Built<'schemas'>) {
   const { component, internalTopics, ...services } = createRecordServices(config, {
     ...env,
     memoryBytes: node.memoryBytes,
+    settings: node.settings,
     access,
     fetchBudget,
     topics,

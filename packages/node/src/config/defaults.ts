@@ -34,6 +34,23 @@ export function liveClusterDefaults(
   return settings.view((config) => ({ ...defaultsOf(config), topic }));
 }
 
+const INTERNAL_REPLICAS_MAX = 3;
+
+/**
+ * The replicas of a new internal topic whose own setting is not given. They follow a default that was raised
+ * since the start, as far as there are brokers: a backup with that default may be restored on fewer.
+ */
+export function internalReplicationFactor(
+  { configured, current }: Pick<LiveNodeSettings, 'configured' | 'current'>,
+  brokers: number,
+): number {
+  const raised = Math.min(current['default.replication.factor'], brokers);
+  return Math.min(
+    INTERNAL_REPLICAS_MAX,
+    Math.max(configured['default.replication.factor'], raised),
+  );
+}
+
 /** The defaults for new topics, and for settings that a topic does not override. */
 export const clusterDefaultsOf = (config: NodeConfig): ClusterDefaults => ({
   partitions: config['num.partitions'],

@@ -25,7 +25,8 @@ export const groupSettingDefinitions = {
     schema: integerRangeSettingSchema(1, 32_767).optional(),
     text:
       'Replicas of `__consumer_offsets`. Groups work once this many brokers are up, because only ' +
-      'then the topic is created. A lower `default.replication.factor` also applies here.',
+      'then the topic is created.',
+    defaultText: '`default.replication.factor`, at most 3',
   },
   'offsets.topic.segment.bytes': {
     schema: integerRangeSettingSchema(64 * KIB, 2 * GIB - 1).default(100 * MIB),

@@ -55,8 +55,6 @@ export type NodeConfig = Omit<Settings, Derived> & {
 
 /** The settings whose defaults `withDerived` computes from other settings. */
 type Derived =
-  | 'offsets.topic.replication.factor'
-  | 'transaction.state.log.replication.factor'
   | 'advertised.grpc'
   | 'inter.broker.listener.name'
   | 'cluster.listener.names'
@@ -165,12 +163,6 @@ function withDerived(settings: Settings, given: Readonly<Record<string, unknown>
       'producer.id.min.age.ms': settings['producer.id.expiration.ms'],
     }),
     'advertised.grpc': advertisedAddresses(settings),
-    'offsets.topic.replication.factor':
-      settings['offsets.topic.replication.factor'] ??
-      Math.min(3, settings['default.replication.factor']),
-    'transaction.state.log.replication.factor':
-      settings['transaction.state.log.replication.factor'] ??
-      Math.min(3, settings['default.replication.factor']),
     'inter.broker.listener.name': interBrokerListener(settings),
     'cluster.listener.names':
       settings['cluster.listener.names'] ?? interNodeListenerNames(settings),

@@ -4,10 +4,11 @@ import { defaultBalancerMode } from '@relevo/controller/parts/balancer';
 import type { BalancerState } from '@relevo/controller/parts/balancer';
 import { ALL_BROKERS } from '@relevo/controller/parts/broker-settings';
 import type { BrokerSettingsState } from '@relevo/controller/parts/broker-settings';
-import type { AdvertisedListener } from '@relevo/controller/parts/brokers';
+import type { AdvertisedListener, BrokersState } from '@relevo/controller/parts/brokers';
 import { sortedByKey } from '@relevo/controller/parts/part';
 import type { ClusterIdAndFeaturesState } from '@relevo/controller/parts/cluster';
 import { topicRestorePeriodMs } from '@relevo/controller/topics/purge-policy';
+import { internalReplicationFactor } from './defaults.ts';
 import { DYNAMIC_SETTINGS } from './dynamic-settings.ts';
 import { DEFAULT_LISTENER } from './listener-addresses.ts';
 import { aclModeOf } from './listener-security.ts';
@@ -57,10 +58,11 @@ const REQUIRED = {
  */
 export function describeSettings(
   configured: NodeConfig,
-  image: BrokerSettingsState & BalancerState & ClusterIdAndFeaturesState,
+  image: BrokerSettingsState & BalancerState & BrokersState & ClusterIdAndFeaturesState,
   id: BrokerId,
 ): readonly DescribedBrokerSetting[] {
-  const { stored, ignored } = resolveNodeSettings(configured, image, id);
+  const { config: current, stored, ignored } = resolveNodeSettings(configured, image, id);
+  const replicas = internalReplicationFactor({ configured, current }, image.brokers.size);
   const mode = defaultBalancerMode(image.balancer);
   const undoMs = topicRestorePeriodMs(image, undefined);
   const inFile = textsOf({
@@ -68,12 +70,17 @@ export function describeSettings(
     'balancer.mode': configured['balancer.mode'] ?? mode,
     'deleted.topic.retention.ms': configured['deleted.topic.retention.ms'] ?? undoMs,
     'acl.mode': aclModeOf(configured),
+    'offsets.topic.replication.factor': configured['offsets.topic.replication.factor'] ?? replicas,
+    'transaction.state.log.replication.factor':
+      configured['transaction.state.log.replication.factor'] ?? replicas,
   });
   const defaults = textsOf({
     ...resolveConfig({ file: REQUIRED }),
     'balancer.mode': mode,
     'deleted.topic.retention.ms': undoMs,
     'acl.mode': 'off',
+    'offsets.topic.replication.factor': replicas,
+    'transaction.state.log.replication.factor': replicas,
   });
   const others = sortedByKey(image.brokerSettings).filter(([owner]) => owner !== ALL_BROKERS);
   return CONFIG_KEYS.toSorted().map((name) => {

@@ -31,7 +31,8 @@ export const transactionSettingDefinitions = {
     schema: integerRangeSettingSchema(1, 32_767).optional(),
     text:
       'Replicas of `__transaction_state`. Transactions work once this many brokers are up, because ' +
-      'only then the topic is created. A lower `default.replication.factor` also applies here.',
+      'only then the topic is created.',
+    defaultText: '`default.replication.factor`, at most 3',
   },
   'transaction.state.log.segment.bytes': {
     schema: integerRangeSettingSchema(64 * KIB, 2 * GIB - 1).default(16 * MIB),

@@ -81,7 +81,7 @@ export interface GroupCoordinatorsOptions {
   readonly brokerId: BrokerId;
   /** The number of partitions that `__consumer_offsets` is created with. */
   readonly partitions: number;
-  readonly replicationFactor: number;
+  readonly replicationFactor: number | undefined;
   readonly segmentBytes: number;
 }
 

@@ -45,7 +45,7 @@ export interface CoordinatorRouterOptions<
   /** The lowest `metadata.version` at which the coordinators' internal topic can be created. */
   readonly level: number;
   readonly partitions: number;
-  readonly replicationFactor: number;
+  readonly replicationFactor: number | undefined;
   readonly segmentBytes: number;
   /** Further settings that the internal topic is created with. Default: none. */
   readonly topicConfig?: Readonly<Record<string, string>>;

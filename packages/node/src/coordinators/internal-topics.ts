@@ -3,11 +3,14 @@ import { ApiError } from '@relevo/base/errors';
 import { uuidFromBytes } from '@relevo/base/ids';
 import type { Random } from '@relevo/base/ports';
 import type { ClusterImage, LiveTopic } from '@relevo/controller/image';
+import { internalReplicationFactor } from '../config/defaults.ts';
+import type { LiveNodeSettings } from '../config/live-node-settings.ts';
 import type { ControllerAdminClient } from '../lifecycle/admin-client.ts';
 import type { CoordinatorShardHost } from './shard-host.ts';
 
 export interface InternalTopicsDeps {
   readonly random: Random;
+  readonly settings: LiveNodeSettings;
   readonly image: () => ClusterImage;
   readonly controller: Pick<ControllerAdminClient, 'createTopic'>;
 }
@@ -19,8 +22,8 @@ export interface InternalTopic {
    * The number of partitions. It can never change, because keys are assigned to partitions by hash.
    */
   readonly partitions: number;
-  /** The number of replicas, or -1 for the cluster's default. */
-  readonly replicationFactor: number;
+  /** The number of replicas, or undefined for the default of internal topics. */
+  readonly replicationFactor: number | undefined;
   readonly config: ReadonlyMap<string, string>;
 }
 
@@ -56,10 +59,12 @@ export class InternalTopics {
   async ensure({ name, ...topic }: InternalTopic): Promise<void> {
     if (this.find(name) !== undefined) return;
     const topicId = uuidFromBytes(this.#deps.random.bytes(16));
-    const { controller } = this.#deps;
+    const { controller, settings, image } = this.#deps;
+    const replicationFactor =
+      topic.replicationFactor ?? internalReplicationFactor(settings, image().brokers.size);
     try {
       const request = { ...topic, name, topicId, assignment: [], validateOnly: false };
-      await controller.createTopic({ ...request, internal: true });
+      await controller.createTopic({ ...request, replicationFactor, internal: true });
     } catch (error) {
       const isThere = error instanceof ApiError && error.code === 'TOPIC_ALREADY_EXISTS';
       if (!isThere || this.#isOfClient(name)) throw error;

@@ -3,6 +3,7 @@ import { brokerId } from '@relevo/base/ids';
 import type { InjectableIoPorts } from '@relevo/base/ports';
 import type { ClusterImage } from '@relevo/controller/image';
 import type { NodeComponent } from '@relevo/node/component';
+import type { LiveNodeSettings } from '@relevo/node/config/live-node-settings';
 import type { NodeConfig } from '@relevo/node/config/node-config';
 import { InternalTopics } from '@relevo/node/coordinators/internal-topics';
 import type { ControllerAdminClient } from '@relevo/node/lifecycle/admin-client';
@@ -21,6 +22,7 @@ import type { TopicMetadataService } from './topic-metadata-service.ts';
 export interface RecordServicesDeps
   extends InjectableIoPorts, Required<Pick<ProduceRequestHandlerDeps, 'checkFor'>> {
   readonly access: AccessControl;
+  readonly settings: LiveNodeSettings;
   readonly fetchBudget: FetchMemoryBudget;
   readonly memoryBytes?: number | undefined;
   readonly topics: TopicMetadataService;

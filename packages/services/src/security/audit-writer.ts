@@ -44,7 +44,7 @@ export interface AuditWriterDeps
 }
 
 export class AuditWriter {
-  readonly #replicationFactor: number;
+  readonly #replicationFactor: number | undefined;
   readonly #deps: AuditWriterDeps;
   readonly #topics: InternalTopics;
   readonly #append: InterBrokerCall<{ readonly batch: Uint8Array }, object>;
@@ -56,7 +56,7 @@ export class AuditWriter {
   #retry: TimerHandle | undefined;
   #isStopped = false;
 
-  constructor(replicationFactor: number, deps: AuditWriterDeps) {
+  constructor(replicationFactor: number | undefined, deps: AuditWriterDeps) {
     this.#replicationFactor = replicationFactor;
     this.#deps = deps;
     this.#topics = new InternalTopics(deps);
