@@ -26,6 +26,25 @@ test('a healthy cluster has no problems', () => {
   expect(overallFindingStatus(runDoctorChecks(factsOf()))).toBe('ok');
 });
 
+test('what exists only once on three brokers gets a warning, with the command that mends it', () => {
+  const once: Change = {
+    partition: { replicas: [1], isr: [1] },
+    cluster: { voters: [voter(1)], observers: [voter(2), voter(3)] },
+    given: {
+      defaults: new Map([
+        ['default.replication.factor', '1'],
+        ['min.insync.replicas', '1'],
+      ]),
+    },
+  };
+  expect(bad(factsOf(once)).map(({ change }) => change)).toEqual([
+    'relevo cluster add-voter 2; relevo cluster add-voter 3',
+    'relevo config set default.replication.factor=3 min.insync.replicas=2',
+    'relevo topic alter --replication-factor 3 orders',
+  ]);
+  expect(bad(factsOf({ ...once, fenced: [3] })).map(({ check }) => check)).not.toContain('copies');
+});
+
 test.each([
   [{}, []],
   [{ lastPointMs: 1 }, [/the last 1 h 0 min ago.*overdue/]],

@@ -167,6 +167,15 @@ describe('the data directory of relevo start', () => {
     expect(() => prepare({ brokers: 32 })).toThrow(/has used 4 of its 32 ids/);
   });
 
+  test('an added broker gets the topic defaults that the user has written into the first file', () => {
+    const file = prepare({ brokers: 1 }).brokers[0]?.configFile ?? '';
+    writeFileSync(file, readFileSync(file, 'utf8').replace('factor: 1', 'factor: 2'));
+    prepare({ brokers: 3 });
+    expect(settings(join(data(), 'broker-3.yaml'))).toMatchObject({
+      'default.replication.factor': 2,
+    });
+  });
+
   test('--fresh deletes an existing cluster', () => {
     const first = prepare();
     writeFileSync(join(data(), 'broker-1.log'), 'old');

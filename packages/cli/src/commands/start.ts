@@ -26,6 +26,7 @@ import {
   planLocalClusterObjectStore,
   writeObjectStoreSettings,
 } from '../local-cluster/archive-store.ts';
+import { adaptToSize } from '../local-cluster/growth.ts';
 import { webConsoleUrlLines } from '../local-cluster/http-port.ts';
 import {
   LOCAL_BROKER_COUNT_DEFAULT,
@@ -151,6 +152,7 @@ async function start(context: CommandContext, options: StartOptions): Promise<Ex
     );
   if (runBy !== undefined) {
     await untilAddedBrokersReady(context, cluster, READY_TIMEOUT_MS);
+    await adaptToSize(context, cluster);
     return EXIT_CODES.ok;
   }
   const launch = (broker: LocalBroker): BrokerProcess =>
@@ -164,6 +166,7 @@ async function start(context: CommandContext, options: StartOptions): Promise<Ex
       .filter(({ wasDecommissioned: hasLeft }) => !hasLeft)
       .map(({ broker }) => broker);
     await allOurs({ ...cluster, brokers }, processes);
+    await adaptToSize(context, { ...cluster, brokers });
     await welcome(context, { ...cluster, brokers }, performance.now() - startedMs);
     return await untilStopped(context, cluster, processes, launch);
   } finally {

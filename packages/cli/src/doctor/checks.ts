@@ -8,6 +8,7 @@ import {
   diagnosePartitions,
   diagnoseQuorum,
 } from './check-cluster.ts';
+import { diagnoseCopies } from './check-copies.ts';
 import { diagnoseDeletedTopics } from './check-deleted-topics.ts';
 import { diagnoseExpiryPauses } from './check-expiry.ts';
 import { diagnoseListeners, diagnoseClusterSecret } from './check-listeners.ts';
@@ -43,6 +44,7 @@ export const runDoctorChecks = (facts: DoctorClusterFacts): readonly DoctorFindi
   ...diagnoseQuorum(facts),
   ...diagnoseController(facts),
   ...diagnosePartitions(facts),
+  ...diagnoseCopies(facts),
   ...diagnoseBrokerLoad(facts),
   ...diagnoseZones(facts),
   ...diagnoseReplicaMoves(facts),

@@ -31,6 +31,7 @@ import { SchedulesService } from '@relevo/rpc/gen/client/schedules';
 import { SecurityService, checkRightsRequest } from '@relevo/rpc/gen/client/security';
 import { VERSION } from '@relevo/base/version';
 import { createCliRpcTransport } from '../security/credentials.ts';
+import { hasRoomForCopies } from './check-copies.ts';
 import { hasZones } from './facts.ts';
 import type {
   AddressProbeResults,
@@ -145,6 +146,8 @@ class FactCollector {
           )
         : {};
       const zones = cluster.answer && (await this.#askZones(channel, cluster.answer));
+      const defaults =
+        isControlled && hasRoomForCopies(metadata) ? await this.#askDefaults(channel) : undefined;
       await Promise.all(looks);
       await this.#probeOtherAddresses(service, metadata);
       return {
@@ -162,6 +165,7 @@ class FactCollector {
         mirrorsFailure:
           mirrors.error?.status === 'UNIMPLEMENTED' ? undefined : mirrors.error?.message,
         zones,
+        defaults,
         deadLetterRights: rights.answer?.queues,
       };
     });
@@ -178,6 +182,15 @@ class FactCollector {
     if (answer !== undefined) return { status: answer, atMs: Date.now() };
     if (error?.status === 'UNIMPLEMENTED') return undefined;
     return { failure: `its state is unknown: ${error?.message}`, atMs: Date.now() };
+  }
+
+  async #askDefaults(channel: RpcChannel): Promise<BootstrapBrokerClusterReport['defaults']> {
+    const request = {
+      brokerId: undefined,
+      names: ['default.replication.factor', 'min.insync.replicas'],
+    };
+    const { answer } = await this.#ask(channel, AdminService.describeBrokerSettings, request);
+    return answer && new Map(answer.settings.map(({ name, value }) => [name, value]));
   }
 
   async #askZones(

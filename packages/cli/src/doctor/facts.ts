@@ -136,6 +136,8 @@ export interface BootstrapBrokerClusterReport {
   readonly frozenTopics?: readonly string[] | undefined;
   /** Whether ACLs let each share group write to its dead-letter topic. Undefined without ACLs or on old brokers. */
   readonly deadLetterRights?: readonly DeadLetterRight[] | undefined;
+  /** The cluster's settings for the replicas of new topics, by name. Undefined if they are not needed or hidden. */
+  readonly defaults?: ReadonlyMap<string, string> | undefined;
   /** Input for the checks of availability zones (racks). Undefined if those checks are skipped. */
   readonly zones?: ZoneFacts | undefined;
 }

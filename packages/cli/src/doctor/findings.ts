@@ -19,6 +19,7 @@ export type DoctorCheckName =
   | 'quorum'
   | 'controller'
   | 'partitions'
+  | 'copies'
   | 'load'
   | 'zones'
   | 'moves'

@@ -58,7 +58,8 @@ export const LOCAL_BROKER_COUNT_MAX = 32;
  */
 export const LOCAL_GRPC_PORT_DEFAULT = 9093;
 const PORTS_APART = 10;
-const VOTERS_MAX = 3;
+/** From this many brokers on, a cluster has as many voters and replicas, and survives the loss of a broker. */
+export const FULL_SIZE = 3;
 const HOST = '127.0.0.1';
 const LOG_BYTES_KEPT = 16 * 1024 * 1024;
 
@@ -104,6 +105,8 @@ interface Description {
   readonly port: number;
   /** How many brokers the cluster was created with. Missing if it has never grown. */
   readonly founders?: number;
+  /** The number of brokers that its defaults were last adapted to. Default: `founders`. */
+  readonly sizedFor?: number;
   readonly zones?: number | undefined;
   readonly secure?: boolean;
 }
@@ -120,6 +123,8 @@ export interface PlannedLocalCluster extends LocalCluster {
   readonly added: readonly LocalBroker[];
   /** How many brokers the cluster was created with. */
   readonly founders: number;
+  /** The number of brokers that its defaults were last adapted to. */
+  readonly sizedFor: number;
   readonly zones: number | undefined;
   /** The pid of a `relevo start` that already runs the cluster, and will start the added brokers. */
   readonly runBy: number | undefined;
@@ -132,7 +137,14 @@ export function planLocalCluster(options: LocalClusterLayoutOptions): PlannedLoc
   const runBy = runnerOf(directory);
   const found = options.fresh ? undefined : foundDescription(directory, options);
   const description = found ?? newDescription(options);
-  const { clusterId, brokers: lastId, port, zones, founders = lastId } = description;
+  const {
+    clusterId,
+    brokers: lastId,
+    port,
+    zones,
+    founders = lastId,
+    sizedFor = founders,
+  } = description;
   const isNew = found === undefined;
   const brokerOf = (id: number): LocalBroker => localBroker(directory, port, id, isNew);
   const present = idsUpTo(lastId).filter((id) => isNew || !existsSync(removedFile(directory, id)));
@@ -165,6 +177,7 @@ export function planLocalCluster(options: LocalClusterLayoutOptions): PlannedLoc
     isNew,
     added,
     founders,
+    sizedFor,
     zones,
     runBy,
     ...files,
@@ -324,7 +337,7 @@ export function writeLocalClusterFiles(
   environment: Environment = {},
   amend?: () => void,
 ): void {
-  const { directory, brokers, clusterId, port, isNew, added, founders, runBy } = cluster;
+  const { directory, brokers, clusterId, port, isNew, added, founders, sizedFor, runBy } = cluster;
   const lasting = {
     clusterId,
     port,
@@ -349,7 +362,8 @@ export function writeLocalClusterFiles(
   // Update cluster.json only now that the new brokers' config files exist. A running `relevo start`
   // polls cluster.json, and launches added brokers at once.
   const last = added.at(-1);
-  if (last !== undefined) writeDescription(directory, { ...lasting, brokers: last.id, founders });
+  if (last !== undefined)
+    writeDescription(directory, { ...lasting, brokers: last.id, founders, sizedFor });
   if (runBy === undefined) writeFileSync(pidFile(directory), `${process.pid}\n`);
 }
 
@@ -371,6 +385,9 @@ function writeDescription(directory: string, description: Description): void {
   writeFileSync(`${path}.new`, `${JSON.stringify(description, null, 2)}\n`);
   renameSync(`${path}.new`, path);
 }
+
+export const writeSizedFor = ({ directory }: LocalCluster, sizedFor: number): void =>
+  writeDescription(directory, { ...readDescription(descriptionFile(directory)), sizedFor });
 
 export const removePidFile = (cluster: LocalCluster): void =>
   rmSync(pidFile(cluster.directory), { force: true });
@@ -455,6 +472,7 @@ const isDescription = (value: unknown): value is Description =>
   (!('secure' in value) || typeof value.secure === 'boolean') &&
   (!('zones' in value) ||
     idsUpTo(LOCAL_CLUSTER_ZONES_MAX).some((count) => count === value.zones)) &&
+  (!('sizedFor' in value) || Number.isInteger(value.sizedFor)) &&
   (!('founders' in value) || Number.isInteger(value.founders));
 
 /** Only directories created by `relevo start`, or empty ones, may be written to. */
@@ -536,12 +554,22 @@ function keepLogShort(path: string): void {
   if (existsSync(path) && statSync(path).size > LOG_BYTES_KEPT) renameSync(path, `${path}.1`);
 }
 
+export const defaultsForSize = (
+  size: number,
+): Readonly<Record<'default.replication.factor' | 'min.insync.replicas', number>> => ({
+  'default.replication.factor': Math.min(size, FULL_SIZE),
+  'min.insync.replicas': size >= FULL_SIZE ? 2 : 1,
+});
+
 /** Returns the text of a broker's config file. Paths are relative, so the cluster's directory can be moved. */
 function configText(cluster: PlannedLocalCluster, broker: LocalBroker, hasApi: boolean): string {
-  // Use the cluster's initial size, so that brokers added later get the same topic defaults as the
-  // first ones.
   const size = cluster.founders;
-  const voters = idsUpTo(size < VOTERS_MAX ? 1 : VOTERS_MAX).map(
+  // All brokers must have the same topic defaults, so an added one gets those in the first one's file.
+  // growth.ts raises them for the whole cluster.
+  const first =
+    broker.id > size ? readBrokerConfigIfValid(cluster.brokers[0]?.configFile ?? '') : undefined;
+  const defaults = first ?? defaultsForSize(size);
+  const voters = idsUpTo(size < FULL_SIZE ? 1 : FULL_SIZE).map(
     (id) => `${id}@${localBroker(cluster.directory, cluster.port, id, true).grpc}`,
   );
   const others = cluster.brokers.filter(({ id }) => id < broker.id).map(({ grpc }) => grpc);
@@ -565,8 +593,8 @@ function configText(cluster: PlannedLocalCluster, broker: LocalBroker, hasApi: b
     // A cluster that was created without a secret stays without one.
     ...(existsSync(join(cluster.directory, SECRET_FILE)) && { 'cluster.secret.file': SECRET_FILE }),
     ...(cluster.secure && secureLocalBrokerSettings(hasApi)),
-    'default.replication.factor': Math.min(size, 3),
-    'min.insync.replicas': size >= 3 ? 2 : 1,
+    'default.replication.factor': defaults['default.replication.factor'],
+    'min.insync.replicas': defaults['min.insync.replicas'],
     ...(cluster.zones !== undefined && localZoneSettings(broker.id, cluster.zones)),
     // On a local cluster, a lone Kafka consumer should not wait for more members to join.
     'group.initial.rebalance.delay.ms': 0,
