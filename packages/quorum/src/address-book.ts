@@ -7,6 +7,7 @@ import {
   makeRaftConfiguration,
 } from '@relevo/raft/configuration';
 import type { RaftConfiguration, RaftMember } from '@relevo/raft/configuration';
+import { relocated, type Relocation } from '@relevo/raft/relocations';
 import type { RaftDriverDeps, RaftDriverOptions } from './quorum-types.ts';
 
 const INTRODUCED_MAX = 1000;
@@ -23,8 +24,13 @@ export class QuorumAddressBook {
     this.#known = known;
   }
 
+  /** This node's address according to its settings. */
   get ownAddress(): string {
     return this.#configured(this.#options.nodeId) ?? this.#options.address ?? '';
+  }
+
+  get relocations(): readonly Relocation[] {
+    return this.#known?.relocations() ?? this.#members.relocations ?? [];
   }
 
   /** As far as this node knows, no other node votes. */
@@ -34,17 +40,14 @@ export class QuorumAddressBook {
     return known.length === 1 && known[0]?.id === nodeId && !(joins && known === voters);
   }
 
-  /**
-   * Returns a node's address, if known. The local configuration overrides the Raft log: if all
-   * voters change their addresses, they must reach each other before they can update the log.
-   */
+  /** Returns a node's address, if known. The settings win over the log, unless the node has left that address. */
   addressOf(id: BrokerId): string | undefined {
-    return (
+    const address =
       this.#configured(id) ??
       findRaftMember(this.#members, id)?.member.address ??
       this.#announced.get(id) ??
-      this.#known?.candidates().find((voter) => voter.id === id)?.address
-    );
+      this.#known?.candidates().find((voter) => voter.id === id)?.address;
+    return address === undefined ? undefined : relocated(this.relocations, id, address);
   }
 
   /** The nodes that vote, or may do so soon. */
@@ -59,7 +62,8 @@ export class QuorumAddressBook {
   update(members: RaftConfiguration, history: string): boolean {
     if (members === this.#members || members.voters.length === 0) return false;
     this.#members = members;
-    this.#known?.learn({ voters: members.voters, observers: members.learners, history });
+    const { voters, learners: observers, relocations = [] } = members;
+    this.#known?.learn({ voters, observers, history, relocations });
     return true;
   }
 

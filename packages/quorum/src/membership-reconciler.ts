@@ -9,7 +9,8 @@
  * A learner that should not vote is an observer. A member that restarts with an empty disk counts
  * as a different node (invariant K5): the leader removes the old member, and adds the new one as a
  * learner. The leader first waits a little, because the disk may just not have been mounted, and
- * does not remove the old member while that still answers.
+ * does not remove the old member while that still answers. If the node is at another address, the
+ * same entry says so (`relocations.ts` in raft).
  *
  * Each step only depends on the current configuration, so a new leader continues where the last
  * one stopped.
@@ -28,8 +29,11 @@ import type {
   RaftMember,
   MembershipChange,
 } from '@relevo/raft/configuration';
-import { UNKNOWN_DIRECTORY_ID } from '@relevo/raft/replica-key';
+import { isSameRaftReplica } from '@relevo/raft/core';
+import { withRelocation } from '@relevo/raft/relocations';
+import { UNKNOWN_DIRECTORY_ID, type ReplicaKey } from '@relevo/raft/replica-key';
 import type { RaftStatus } from '@relevo/raft/raft-node';
+import type { QuorumAddressBook } from './address-book.ts';
 
 export interface QuorumMembershipOptions {
   readonly voters: readonly { readonly id: number; readonly address: string }[];
@@ -37,6 +41,8 @@ export interface QuorumMembershipOptions {
   readonly delayMs: number | undefined;
   /** Whether all nodes are new enough to support non-voting members and the membership lists in `PlannedVoterChanges`. */
   readonly hasObservers: () => boolean;
+  readonly hasRelocations: () => boolean;
+  readonly book: Pick<QuorumAddressBook, 'addressOf'>;
   readonly change: (change: MembershipChange) => Promise<void>;
 }
 
@@ -47,12 +53,16 @@ export const VOTER_TIMEOUT_MS = 2500;
 const OBSERVER_GONE_MS = 30_000;
 /** The minimum interval between the leader's attempts to change the members of the quorum. */
 const PACE_MS = 200;
+/** An answer of the old member that comes this long after a newcomer's introduction shows that both run. */
+const BOTH_RUN_MS = 1000;
 /** How many removed voters `PlannedVoterChanges.removed` remembers. The oldest are dropped first. */
 const REMOVED_MAX = 1000;
 
 /** A node that waits to be added: it is new, or is a member that came back with another disk or address. */
 interface Newcomer {
   readonly member: RaftMember;
+  /** Why the node cannot be admitted at its address, and what to do. */
+  readonly obstacle: string | undefined;
   readonly sinceMs: number;
   lastMs: number;
 }
@@ -107,22 +117,34 @@ export class QuorumMembershipReconciler {
     this.#options = options;
   }
 
-  /** Handles a handshake on the leader. Queues a membership change if the node is new, or has a new disk or address. */
-  onHandshake(from: RaftMember, configuration: RaftConfiguration, nowMs: number): void {
-    const configured = this.#options.voters.find(({ id }) => id === from.id);
+  /**
+   * Handles a handshake on the leader. Queues a membership change if the node is new, or has a new
+   * disk or address. `answers` is false if the node could not be reached at `from.address`.
+   */
+  onHandshake(
+    from: RaftMember,
+    answers: boolean,
+    configuration: RaftConfiguration,
+    nowMs: number,
+  ): void {
+    const { voters, book, hasObservers } = this.#options;
     const present = findRaftMember(configuration, from.id)?.member;
     const isPresent = present !== undefined && matchesRaftReplicaKey(present, from);
-    if (isPresent && (configured !== undefined || present.address === from.address)) return;
-    if (configured === undefined && !this.#options.hasObservers()) return;
+    const waiting = this.#joiningNodes.get(from.id);
+    const known = waiting && isSameRaftReplica(waiting.member, from) ? waiting : undefined;
+    if (isPresent && answers && from.address === book.addressOf(from.id)) {
+      if (known !== undefined) this.#joiningNodes.delete(from.id);
+      return;
+    }
+    if (!voters.some(({ id }) => id === from.id) && !hasObservers()) return;
     if (from.directoryId === UNKNOWN_DIRECTORY_ID) return;
-    const member = { ...from, address: configured?.address ?? from.address };
-    const known = this.#joiningNodes.get(from.id);
-    if (known?.member.directoryId === from.directoryId && known.member.address === member.address) {
+    const obstacle = this.#obstacleAtAddress(from, answers);
+    if (known?.member.address === from.address && known.obstacle === obstacle) {
       known.lastMs = nowMs;
       return;
     }
-    this.#joiningNodes.set(from.id, { member, sinceMs: nowMs, lastMs: nowMs });
-    if (isPresent) return;
+    this.#joiningNodes.set(from.id, { member: from, obstacle, sinceMs: nowMs, lastMs: nowMs });
+    if (isPresent || obstacle !== undefined) return;
     if (present === undefined) {
       this.#logger.info('a controller is not a member yet: adding it', { peer: from.id });
       return;
@@ -131,7 +153,37 @@ export class QuorumMembershipReconciler {
       peer: from.id,
       voter: present.directoryId,
       found: from.directoryId,
+      address: from.address,
     });
+  }
+
+  /** Says why a node that has introduced itself is not admitted, and what to do. `hasLog` is false for an empty one. */
+  obstacleTo(key: ReplicaKey, hasLog: boolean, status: RaftStatus): string | undefined {
+    const { id } = key;
+    const waiting = this.#joiningNodes.get(id);
+    const newcomer = waiting && isSameRaftReplica(waiting.member, key) ? waiting : undefined;
+    const present = findRaftMember(status.configuration, id)?.member;
+    if (present === undefined || matchesRaftReplicaKey(present, key)) return newcomer?.obstacle;
+    const heardMs = status.peers.find((peer) => peer.id === id)?.lastContactMs ?? -Infinity;
+    // Nobody calls a node with its own id, so the followers speak for a leader that has this id.
+    const isTaken =
+      newcomer === undefined
+        ? status.leaderId === id && !hasLog
+        : heardMs > newcomer.sinceMs + BOTH_RUN_MS;
+    if (!isTaken) return newcomer?.obstacle;
+    return `another node ${id} is running at ${this.#options.book.addressOf(id)}: stop it, or give this one another node.id`;
+  }
+
+  #obstacleAtAddress({ id, address }: RaftMember, answers: boolean): string | undefined {
+    if (!answers) {
+      return `the leader of the quorum cannot reach node ${id} at ${address}: correct its advertised.grpc, or let the other nodes connect to it`;
+    }
+    const configured = this.#options.voters.find((voter) => voter.id === id)?.address ?? address;
+    if (configured === address || this.#options.hasRelocations()) return undefined;
+    return (
+      `the other nodes look for node ${id} at ${configured}, and follow it to ${address} only from metadata.version 23: ` +
+      `finish the upgrade, or put ${id}@${address} into controller.quorum.voters of all nodes and restart them one by one`
+    );
   }
 
   /** Forgets the nodes that wait to join. It is called when this node loses leadership. */
@@ -161,7 +213,10 @@ export class QuorumMembershipReconciler {
     const promotions = learners.filter(isReady).map(({ id }) => promoteLearnerChange(intents, id));
     return [
       ...promotions,
-      ...[...this.#joiningNodes.values()].flatMap((one) => this.#stepFor(one, status, nowMs) ?? []),
+      ...[...this.#joiningNodes.values()].flatMap((one) => {
+        const step = this.#stepFor(one, status, nowMs);
+        return step === undefined ? [] : this.#withRelocation(step, one.member, status);
+      }),
       ...voters
         .filter(({ id }) => isRemoved(id))
         .map(({ id }) => ({ kind: 'demote' as const, id })),
@@ -171,20 +226,34 @@ export class QuorumMembershipReconciler {
     ];
   }
 
+  /** Adds to a change that the newcomer has left the addresses that the settings and the log have for it. */
+  #withRelocation(change: MembershipChange, to: RaftMember, status: RaftStatus): MembershipChange {
+    const { voters, book, hasRelocations } = this.#options;
+    if (!hasRelocations()) return change;
+    const { configuration } = status;
+    const others = [...voters, ...configuration.voters, ...configuration.learners]
+      .filter(({ id }) => id === to.id)
+      .map(({ address }) => address);
+    others.push(book.addressOf(to.id) ?? to.address);
+    return { ...change, relocations: withRelocation(configuration.relocations ?? [], to, others) };
+  }
+
   #stepFor(newcomer: Newcomer, status: RaftStatus, nowMs: number): MembershipChange | undefined {
-    const { member, sinceMs, lastMs } = newcomer;
+    const { member, obstacle, sinceMs, lastMs } = newcomer;
     const { id } = member;
     if (nowMs - lastMs > OBSERVER_GONE_MS) this.#joiningNodes.delete(id);
-    if (nowMs - lastMs >= VOTER_TIMEOUT_MS) return undefined;
+    if (nowMs - lastMs >= VOTER_TIMEOUT_MS || obstacle !== undefined) return undefined;
     const present = findRaftMember(status.configuration, id);
     if (present === undefined) return { kind: 'addLearner', member };
+    const isSilent = silentForMs(status, id, nowMs) >= VOTER_TIMEOUT_MS;
     if (matchesRaftReplicaKey(present.member, member)) {
-      if (present.member.address !== member.address) return { kind: 'update', members: [member] };
+      if (this.#options.book.addressOf(id) !== member.address)
+        return isSilent ? { kind: 'update', members: [member] } : undefined;
       this.#joiningNodes.delete(id);
       return undefined;
     }
     const isDue = nowMs - sinceMs >= (this.#options.delayMs ?? DEFAULT_DELAY_MS);
-    if (!isDue || silentForMs(status, id, nowMs) < VOTER_TIMEOUT_MS) return undefined;
+    if (!isDue || !isSilent) return undefined;
     const intents = plannedVoterChangesOf(status.configuration);
     const returns = present.voter && !intents.removed.includes(id) && this.#options.hasObservers();
     return returns

@@ -9,6 +9,7 @@ import type { RaftConfiguration } from '@relevo/raft/configuration';
 import type { RaftOptions } from '@relevo/raft/options';
 import type { RaftPeerStatus } from '@relevo/raft/raft-node';
 import type { RaftRoleName } from '@relevo/raft/ready';
+import type { Relocation } from '@relevo/raft/relocations';
 import { UNKNOWN_DIRECTORY_ID } from '@relevo/raft/replica-key';
 import type { OverloadTimeoutScalerDeps } from '@relevo/base/overload-timeout-scaler';
 import type { QuorumMembers } from '@relevo/rpc/gen/cluster/discovery';
@@ -52,6 +53,8 @@ export interface RaftDriverDeps
   readonly known?: VoterAddresses;
   /** Whether all nodes run a release that supports permanent non-voting members. Default: false. */
   readonly hasObservers?: () => boolean;
+  /** Whether all nodes run a release that follows relocations. Default: false. */
+  readonly hasRelocations?: () => boolean;
 }
 
 export interface RaftDriverOptions {
@@ -63,7 +66,7 @@ export interface RaftDriverOptions {
   readonly directory: string;
   /** The initial voters of a new cluster. Once the cluster exists, the Raft log says who its members are. */
   readonly voters: readonly { readonly id: number; readonly address: string }[];
-  /** host:port of this node, if it is not among `voters`. */
+  /** The advertised host:port of this node. It is used if `voters` lacks the node, or has an outdated address. */
   readonly address?: string;
   /** The cluster exists, so this node does not found one even if it is among `voters`. Default: false. */
   readonly joins?: boolean;
@@ -194,5 +197,9 @@ export interface VoterAddresses {
   voters(): QuorumMembers['voters'];
   /** The result of `voters()`, plus any further nodes that a peer has reported to be voters. */
   candidates(): QuorumMembers['voters'];
+  /** The relocations in the log, and newer ones that peers have reported. */
+  relocations(): readonly Relocation[];
   learn(members: QuorumMembers): void;
+  /** Takes note of the relocations that a peer has reported. */
+  hear(relocations: readonly Relocation[]): void;
 }

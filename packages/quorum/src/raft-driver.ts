@@ -10,7 +10,8 @@ import { ApiError, errorMessageOf } from '@relevo/base/errors';
 import { logIndex, term as toTerm, uuidFromBytes } from '@relevo/base/ids';
 import type { BrokerId, LogIndex, Term } from '@relevo/base/ids';
 import type { RpcRoute, TimerHandle } from '@relevo/base/ports';
-import type { RaftMember, MembershipChange } from '@relevo/raft/configuration';
+import type { MembershipChange } from '@relevo/raft/configuration';
+import { isValidRaftMemberAddress } from '@relevo/raft/message-check';
 import type { RaftLogEntry, RaftCoreMessage } from '@relevo/raft/messages';
 import type { RaftOptions } from '@relevo/raft/options';
 import { RaftNode } from '@relevo/raft/raft-node';
@@ -18,7 +19,7 @@ import type { RaftReady, SoftState } from '@relevo/raft/ready';
 import { overloadAdjustedTimeoutMs } from '@relevo/base/overload-timeout-scaler';
 import { QuorumAddressBook } from './address-book.ts';
 import { validateRaftPayloads } from './content-check.ts';
-import { VoterHandshakes } from './voter-handshakes.ts';
+import { VoterHandshakes, type HandshakePeer } from './voter-handshakes.ts';
 import { LeaderlessQuorumMonitor } from './leaderless-quorum-monitor.ts';
 import { QuorumMembershipReconciler } from './membership-reconciler.ts';
 import type { RaftPeerRollbackDetector } from './raft-peer-rollback-detector.ts';
@@ -75,6 +76,8 @@ export class RaftDriver {
   readonly #metrics: QuorumMetrics;
   readonly #leaderlessMonitor: LeaderlessQuorumMonitor;
   readonly #termLimiter: TermGrowthLimiter;
+  /** The directories of the nodes that this leader is looking for at several addresses. */
+  readonly #locating = new Set<string>();
   #state: State = 'new';
   #storage: QuorumStorage | undefined;
   #peerIncarnations: RaftPeerRollbackDetector | undefined;
@@ -117,6 +120,8 @@ export class RaftDriver {
       addressOf: (id) => this.addressOf(id),
       onUnreachable: (id, refused) => {
         this.#stepCore((core, nowMs) => core.peerUnreachable(id, { refused }, nowMs));
+        // A peer that has missed a relocation hears this node, but sends its replies to the old address.
+        if (this.#addressBook.relocations.length > 0) this.#handshakes.ask(id);
       },
       onRefused: (id) => this.#handshakes.ask(id),
       // Defer the call into the Raft core, because this can fire while its output is being handled.
@@ -158,6 +163,8 @@ export class RaftDriver {
     const voter = new Voter(this.#options.nodeId, opened, {
       onFounded: (members) => this.#stepCore((core, nowMs) => core.bootstrap(members, nowMs)),
       onMet: (peer) => this.#onHandshake(peer),
+      obstacleTo: (peer, hasLog) =>
+        this.#core && this.#membership?.obstacleTo(peer, hasLog, this.#core.status()),
       onOlderCopy: (peer, later) => this.#fail(staleDataDirectoryError(this.#options, peer, later)),
       onTerm: (peer, term) => this.#termLimiter.confirmed(peer, term),
     });
@@ -203,6 +210,8 @@ export class RaftDriver {
       voters: this.#options.voters,
       delayMs: this.#options.wipedVoterDelayMs,
       hasObservers: () => this.#deps.hasObservers?.() ?? false,
+      hasRelocations: () => this.#deps.hasRelocations?.() ?? false,
+      book: this.#addressBook,
       change: (change) => this.changeMembership(change),
     });
     if (voter.isMember(voter.key)) opened.directory.removeQuarantined();
@@ -231,6 +240,7 @@ export class RaftDriver {
     await voter.forceNewCluster(
       this.#addressBook.ownAddress,
       uuidFromBytes(this.#deps.random.bytes(16)),
+      this.#addressBook.relocations,
     );
   }
 
@@ -364,6 +374,11 @@ export class RaftDriver {
     return this.#addressBook.addressOf(id);
   }
 
+  /** Why the quorum does not admit this node, and what to do. Undefined if no voter has named a reason. */
+  get obstacle(): string | undefined {
+    return this.#handshakes.obstacle;
+  }
+
   /** Contacts any voters whose addresses this node has newly learned. */
   meetVoters(): void {
     this.#handshakes.meetVoters();
@@ -397,10 +412,27 @@ export class RaftDriver {
   }
 
   /** Handles another node's handshake: stores its address and, on the leader, adds it to the quorum if needed. */
-  #onHandshake(peer: RaftMember): void {
+  #onHandshake(peer: HandshakePeer): void {
+    const { id, directoryId, address, advertised = '', relocations = [] } = peer;
     this.#addressBook.recordAnnouncedAddress(peer);
-    if (this.#softState?.role !== 'leader') return;
-    this.#stepCore((core, nowMs) => this.#membership?.onHandshake(peer, core.configuration, nowMs));
+    if (relocations.length > 0) {
+      this.#deps.known?.hear(relocations);
+      this.meetVoters();
+    }
+    if (this.#softState?.role !== 'leader' || this.#locating.has(directoryId)) return;
+    const known = this.addressOf(id) ?? address;
+    const named = [address, advertised].filter(isValidRaftMemberAddress);
+    const admit = (found: string | undefined): void => {
+      this.#locating.delete(directoryId);
+      if (this.#softState?.role !== 'leader') return;
+      const member = { id, directoryId, address: found ?? named.at(-1) ?? known };
+      this.#stepCore((core, nowMs) =>
+        this.#membership?.onHandshake(member, found !== undefined, core.configuration, nowMs),
+      );
+    };
+    if (named.every((one) => one === known)) return admit(known);
+    this.#locating.add(directoryId);
+    void this.#handshakes.locate(peer, [...new Set([known, ...named])]).then(admit);
   }
 
   /** Passes an event to the core; its effects follow in the same turn of the event loop. */

@@ -14,7 +14,8 @@
  *
  * **Joining.** A node that is not a member introduces itself to the voters once a second, and the
  * leader adds it (`membership-reconciler.ts`). A node whose messages are refused introduces itself too: the
- * receiver may have been away when it joined.
+ * receiver may have been away when it joined. If a node names another address than the leader has
+ * for it, the leader first finds out where that very directory answers.
  *
  * **Restored backups.** A node generates an id each time it starts, and sends all these ids in the
  * handshake. If a peer remembers an id that the list lacks, the node was restored from an old
@@ -45,6 +46,7 @@ import { VOTER_INTRODUCTION_RETRY, backoffMs } from '@relevo/base/retry';
 import { parseDirectoryId } from '@relevo/raft/configuration';
 import type { RaftMember } from '@relevo/raft/configuration';
 import { isValidRaftMemberAddress } from '@relevo/raft/message-check';
+import type { Relocation } from '@relevo/raft/relocations';
 import { UNKNOWN_DIRECTORY_ID } from '@relevo/raft/replica-key';
 import type { ReplicaKey } from '@relevo/raft/replica-key';
 import { DiscoveryService } from '@relevo/rpc/gen/cluster/discovery';
@@ -59,6 +61,13 @@ import { authenticatedNodeOf } from '@relevo/base/node-caller';
 import type { QuorumAddressBook } from './address-book.ts';
 
 export type VoterBootstrapState = 'new' | 'started' | 'lost';
+
+/** Another controller, as it describes itself in a handshake. */
+export interface HandshakePeer extends RaftMember {
+  /** A second address at which it may answer; empty or absent if it has none. */
+  readonly advertised?: string;
+  readonly relocations?: readonly Relocation[];
+}
 
 /** The local voter, as needed for the handshake ("introduction") in which voters exchange their identities. */
 export interface HandshakeVoter {
@@ -75,7 +84,9 @@ export interface HandshakeVoter {
   /** Called with the Raft term that a peer has reported in reply to this node's handshake. */
   hasTerm(peer: BrokerId, term: number): void;
   /** Called when another voter has sent its identity and state in a handshake. */
-  met(peer: RaftMember, condition: VoterBootstrapState, history: string): void;
+  met(peer: HandshakePeer, condition: VoterBootstrapState, history: string): void;
+  /** Why the quorum does not admit the peer, and what to do, as far as this node knows. */
+  obstacleTo(peer: ReplicaKey, hasLog: boolean): string | undefined;
   /** One id for each time that the node was started with this log, oldest first, including the current run. */
   incarnations(): readonly string[];
   /**
@@ -101,6 +112,8 @@ export interface VoterHandshakesOptions {
   readonly voters: readonly { readonly id: number; readonly address: string }[];
   /** True if the cluster already exists, so that this node must not found one. */
   readonly joins?: boolean;
+  /** The advertised host:port of this node. */
+  readonly address?: string;
 }
 
 const ANSWER_TIMEOUT_MS = 1000;
@@ -118,6 +131,8 @@ interface Answer {
   readonly agreed: boolean;
   /** True if the answering peer considers this voter a member. */
   readonly knowsUs: boolean;
+  /** Why the quorum does not admit this voter, according to the peer; empty if nothing is in the way. */
+  readonly obstacle: string;
 }
 
 interface Peer {
@@ -188,6 +203,29 @@ export class VoterHandshakes {
   /** The peers that have reported that they belong to an existing cluster, rather than being new. */
   started(): BrokerId[] {
     return this.#peers.filter(({ answer }) => answer?.condition === 'started').map(({ id }) => id);
+  }
+
+  /** Why the quorum does not admit this node, and what to do. Undefined if no voter has named a reason. */
+  get obstacle(): string | undefined {
+    return this.#peers.find(({ answer }) => answer?.obstacle)?.answer?.obstacle;
+  }
+
+  /** Returns the first of the addresses at which this node id answers with this directory. */
+  async locate(key: ReplicaKey, addresses: readonly string[]): Promise<string | undefined> {
+    for (const address of addresses) {
+      if (this.#voter === undefined || this.#closed) break;
+      const channel = this.#deps.transport.dial(address);
+      try {
+        const { directoryId } = await this.#introduce(channel, this.#voter, key.id, []);
+        if (directoryId === key.directoryId) return address;
+      } catch (error) {
+        const facts = { peer: key.id, address, error: errorMessageOf(error) };
+        this.#deps.logger.debug('a controller does not answer at an address', facts);
+      } finally {
+        channel.close();
+      }
+    }
+    return undefined;
   }
 
   /** Starts a handshake with each newly discovered voter, and disconnects from nodes that no longer vote. */
@@ -265,31 +303,44 @@ export class VoterHandshakes {
   }
 
   /** True if this voter and the peer know each other as members, so that no more introductions are needed. */
-  #isSettledWith({ key, knowsUs }: Answer): boolean {
+  #isSettledWith({ key, knowsUs, obstacle }: Answer): boolean {
     const voter = this.#voter;
-    return knowsUs && voter !== undefined && voter.isMember(voter.key) && voter.isMember(key);
+    if (voter === undefined || obstacle !== '') return false;
+    return knowsUs && voter.isMember(voter.key) && voter.isMember(key);
+  }
+
+  #introduce(
+    channel: RpcChannel,
+    voter: HandshakeVoter,
+    to: BrokerId,
+    founders: readonly RaftMember[],
+  ): Promise<IntroduceResponse> {
+    const { clusterId, nodeId, address: advertised = '' } = this.#options;
+    const { ownAddress, relocations } = this.#addressBook;
+    const request = introduceRequest({
+      clusterId,
+      from: nodeId,
+      fromDirectoryId: voter.key.directoryId,
+      to,
+      state: stateOf(voter.condition()),
+      history: voter.history(),
+      founders: founders.map(({ id, directoryId }) => ({ id, directoryId })),
+      incarnations: voter.incarnations(),
+      address: ownAddress,
+      advertised: advertised === ownAddress ? '' : advertised,
+      relocations,
+    });
+    return channel.call(RaftService.introduce, request, {
+      deadlineMs: timeoutPlusConnectLatency(this.#deps, ANSWER_TIMEOUT_MS),
+    });
   }
 
   async #ask(peer: Peer, founders: readonly RaftMember[]): Promise<Answer | undefined> {
     const voter = this.#voter;
     if (voter === undefined || this.#closed) return undefined;
-    const { clusterId, nodeId } = this.#options;
-    const request = introduceRequest({
-      clusterId,
-      from: nodeId,
-      fromDirectoryId: voter.key.directoryId,
-      to: peer.id,
-      state: stateOf(voter.condition()),
-      history: voter.history(),
-      founders: founders.map(({ id, directoryId }) => ({ id, directoryId })),
-      incarnations: voter.incarnations(),
-      address: this.#addressBook.ownAddress,
-    });
     peer.channel ??= this.#deps.transport.dial(peer.address);
     try {
-      const response = await peer.channel.call(RaftService.introduce, request, {
-        deadlineMs: timeoutPlusConnectLatency(this.#deps, ANSWER_TIMEOUT_MS),
-      });
+      const response = await this.#introduce(peer.channel, voter, peer.id, founders);
       return this.#handleResponse(peer, response);
     } catch (error) {
       // Peers that run Relevo's first release lack this RPC. They cannot check whether this node
@@ -313,7 +364,7 @@ export class VoterHandshakes {
   }
 
   #handleResponse(peer: Peer, response: IntroduceResponse): Answer | undefined {
-    const { refusal, laterIncarnation, history, agreed, member, term } = response;
+    const { refusal, laterIncarnation, history, agreed, member, term, obstacle } = response;
     const condition = conditionOf(response.state);
     if (refusal !== '' || condition === undefined) {
       peer.answer = undefined;
@@ -323,7 +374,7 @@ export class VoterHandshakes {
     if (laterIncarnation === '') this.#acceptedBy.add(peer.id);
     else this.#voter?.isOlderCopy(peer.id, laterIncarnation);
     const key = { id: peer.id, directoryId: parseDirectoryId(response.directoryId) };
-    peer.answer = { key, condition, agreed, knowsUs: member };
+    peer.answer = { key, condition, agreed, knowsUs: member, obstacle };
     this.#voter?.hasTerm(peer.id, term);
     this.#voter?.met({ ...key, address: peer.address }, condition, history);
     return peer.answer;
@@ -389,6 +440,8 @@ export class VoterHandshakes {
       id: brokerId(request.from),
       directoryId: parseDirectoryId(request.fromDirectoryId),
       address: request.address,
+      advertised: request.advertised,
+      relocations: request.relocations,
     };
     const later = voter.missingStart(from, request.incarnations);
     if (later === undefined) voter.met(from, condition, request.history);
@@ -408,6 +461,7 @@ export class VoterHandshakes {
       member: voter.isMember(from),
       laterIncarnation: later ?? '',
       term: voter.term(),
+      obstacle: voter.obstacleTo(from, condition === 'started') ?? '',
     });
   }
 
@@ -476,7 +530,8 @@ export class VoterHandshakes {
   #warnNotJoined(): void {
     const voter = this.#voter;
     const condition = voter?.condition();
-    if (voter === undefined || condition === 'started') return;
+    const { obstacle } = this;
+    if (voter === undefined || (condition === 'started' && obstacle === undefined)) return;
     const of = (wanted: VoterBootstrapState): BrokerId[] =>
       this.#peers.filter(({ answer }) => answer?.condition === wanted).map(({ id }) => id);
     const missing = this.#peers
@@ -485,7 +540,7 @@ export class VoterHandshakes {
     const facts = { new: of('new'), started: of('started'), lostTheirLog: of('lost'), missing };
     const isMajority = facts.started.length * 2 > this.#addressBook.voters().size;
     const founderHint = isMajority ? NOTHING_TO_DO : hintFor(condition ?? 'new', facts);
-    const hint = this.isFounder ? founderHint : JOINER_HINT;
+    const hint = obstacle ?? (this.isFounder ? founderHint : JOINER_HINT);
     const nowMs = this.#deps.clock.monotonicMs();
     if (hint === this.#warned?.hint && nowMs - this.#warned.atMs < REPEAT_MS) return;
     this.#warned = { hint, atMs: nowMs };

@@ -8,6 +8,7 @@ import {
   findRaftMember,
   matchesRaftReplicaKey,
   makeRaftConfiguration,
+  withRelocations,
 } from '@relevo/raft/configuration';
 import type { RaftConfiguration, RaftMember } from '@relevo/raft/configuration';
 import { isSameRaftReplica } from '@relevo/raft/core';
@@ -16,7 +17,8 @@ import type { RaftLogEntry } from '@relevo/raft/messages';
 import type { ReplicaKey } from '@relevo/raft/replica-key';
 import type { RaftNode } from '@relevo/raft/raft-node';
 import type { HardState, RaftReady } from '@relevo/raft/ready';
-import type { HandshakeVoter, VoterBootstrapState } from './voter-handshakes.ts';
+import type { Relocation } from '@relevo/raft/relocations';
+import type { HandshakePeer, HandshakeVoter, VoterBootstrapState } from './voter-handshakes.ts';
 import { RaftPeerRollbackDetector } from './raft-peer-rollback-detector.ts';
 import type { QuorumStorageDeps, InitialRaftCoreState } from './quorum-storage.ts';
 import { isTermNearMax } from './term-growth-limiter.ts';
@@ -79,7 +81,8 @@ export interface VoterEvents {
   /** Called when all founding voters have agreed on the cluster's first members. */
   readonly onFounded: (members: RaftConfiguration) => void;
   /** Called when a voter has introduced itself, unless its log belongs to a different quorum. */
-  readonly onMet: (peer: RaftMember) => void;
+  readonly onMet: (peer: HandshakePeer) => void;
+  readonly obstacleTo: HandshakeVoter['obstacleTo'];
   /** Called when a peer has detected that this node's Raft log was restored from an old backup. */
   readonly onOlderCopy: (peer: BrokerId, laterIncarnation: string) => void;
   /** Called with the Raft term that a peer has reported in reply to this node's handshake. */
@@ -175,7 +178,11 @@ export class Voter implements HandshakeVoter {
     this.#events.onFounded(makeRaftConfiguration(members));
   }
 
-  met(peer: RaftMember, condition: VoterBootstrapState, history: string): void {
+  obstacleTo(peer: ReplicaKey, hasLog: boolean): string | undefined {
+    return this.#events.obstacleTo(peer, hasLog);
+  }
+
+  met(peer: HandshakePeer, condition: VoterBootstrapState, history: string): void {
     const { storage, logger } = this.#deps;
     const ours = this.history();
     if (condition === 'started' && history !== '' && history !== ours) {
@@ -209,7 +216,11 @@ export class Voter implements HandshakeVoter {
   }
 
   /** Implements `--force-new-cluster`: makes this node the only voter, keeping its log. */
-  async forceNewCluster(address: string, history: Uuid): Promise<void> {
+  async forceNewCluster(
+    address: string,
+    history: Uuid,
+    relocations: readonly Relocation[],
+  ): Promise<void> {
     const { storage, directory, logger } = this.#deps;
     const members = [{ ...this.key, address }];
     directory.writeVoterMarker();
@@ -233,7 +244,7 @@ export class Voter implements HandshakeVoter {
       index: logIndex((last?.index ?? 0) + 1),
       term,
       kind: 'configuration',
-      data: encodeRaftConfiguration(makeRaftConfiguration(members)),
+      data: encodeRaftConfiguration(withRelocations(makeRaftConfiguration(members), relocations)),
     };
     const state: HardState = { term, vote: this.key, commit: hardState.commit };
     await storage.write([{ ...NOTHING, hardState: state, entries: [entry] }]);

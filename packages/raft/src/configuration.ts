@@ -8,6 +8,7 @@ import { assert, unreachable } from '@relevo/base/assert';
 import { utf8Decode, utf8Encode } from '@relevo/base/bytes';
 import { brokerId, uuid, type BrokerId } from '@relevo/base/ids';
 import { RAFT_MEMBERS_MAX } from './limits.ts';
+import type { Relocation } from './relocations.ts';
 import { UNKNOWN_DIRECTORY_ID, type DirectoryId, type ReplicaKey } from './replica-key.ts';
 
 export interface RaftMember extends ReplicaKey {
@@ -22,6 +23,8 @@ export interface RaftConfiguration {
   readonly learners: readonly RaftMember[];
   /** Planned changes to the set of voters. Absent if there are none. */
   readonly intents?: PlannedVoterChanges;
+  /** The addresses that members have left. The Raft algorithm only stores them. Absent if there are none. */
+  readonly relocations?: readonly Relocation[];
 }
 
 /**
@@ -48,18 +51,25 @@ const withIntents = (
     ? { voters, learners }
     : { voters, learners, intents: { removed, returning, ...(vacant.length > 0 && { vacant }) } };
 
+export const withRelocations = (
+  configuration: RaftConfiguration,
+  relocations: readonly Relocation[] = [],
+): RaftConfiguration =>
+  relocations.length === 0 ? configuration : { ...configuration, relocations };
+
 /**
  * A change to the quorum's members. `promote` makes a learner a voter, and `demote` does the
  * reverse. `update` sets the addresses or missing directory ids of any number of members.
- * `intents`, if given, replaces the stored plan of future changes.
+ * `intents` and `relocations`, if given, replace the stored ones.
  */
-export type MembershipChange = { readonly intents?: PlannedVoterChanges } & (
-  | { readonly kind: 'addLearner'; readonly member: RaftMember }
-  | { readonly kind: 'promote'; readonly id: BrokerId }
-  | { readonly kind: 'demote'; readonly id: BrokerId }
-  | { readonly kind: 'remove'; readonly id: BrokerId }
-  | { readonly kind: 'update'; readonly members: readonly RaftMember[] }
-);
+export type MembershipChange = Pick<RaftConfiguration, 'intents' | 'relocations'> &
+  (
+    | { readonly kind: 'addLearner'; readonly member: RaftMember }
+    | { readonly kind: 'promote'; readonly id: BrokerId }
+    | { readonly kind: 'demote'; readonly id: BrokerId }
+    | { readonly kind: 'remove'; readonly id: BrokerId }
+    | { readonly kind: 'update'; readonly members: readonly RaftMember[] }
+  );
 
 export type RaftConfigurationChangeResult =
   | { readonly ok: true; readonly configuration: RaftConfiguration }
@@ -116,7 +126,9 @@ export function applyMembershipChange(
   const result = changeMembers(before, change);
   if (!result.ok) return result;
   const intents = change.intents ?? plannedVoterChangesOf(before);
-  return { ok: true, configuration: withIntents(result.configuration, intents) };
+  const relocations = change.relocations ?? before.relocations;
+  const configuration = withRelocations(withIntents(result.configuration, intents), relocations);
+  return { ok: true, configuration };
 }
 
 function changeMembers(
@@ -251,7 +263,20 @@ export function decodeRaftConfiguration(bytes: Uint8Array): RaftConfiguration {
     returning: decodeIds(returning),
     vacant: decodeIds(vacant),
   };
-  return withIntents(makeRaftConfiguration(voters, learners), intents);
+  const configuration = withIntents(makeRaftConfiguration(voters, learners), intents);
+  return withRelocations(configuration, decodeRelocations(fields.relocations ?? []));
+}
+
+function decodeRelocations(value: unknown): Relocation[] {
+  const invalid = 'a configuration entry has an invalid list of relocations';
+  if (!Array.isArray(value)) throw new RangeError(invalid);
+  return value.map((item: unknown) => {
+    const { id, address, former, count } = fieldsOf(item);
+    const hasFormer = Array.isArray(former) && former.every((one) => typeof one === 'string');
+    if (!hasFormer || typeof address !== 'string') throw new RangeError(invalid);
+    if (typeof id !== 'number' || typeof count !== 'number') throw new RangeError(invalid);
+    return { id: brokerId(id), address, former, count };
+  });
 }
 
 function decodeIds(value: unknown): BrokerId[] {
@@ -271,6 +296,9 @@ interface ConfigurationFields {
   readonly voters?: unknown;
   readonly learners?: unknown;
   readonly intents?: unknown;
+  readonly relocations?: unknown;
+  readonly former?: unknown;
+  readonly count?: unknown;
   readonly removed?: unknown;
   readonly returning?: unknown;
   readonly vacant?: unknown;

@@ -114,12 +114,15 @@ function validateMembers(data: Uint8Array, what: string): string | undefined {
   }
 }
 
-function validateConfiguration({ voters, learners }: RaftConfiguration): string | undefined {
+function validateConfiguration(configuration: RaftConfiguration): string | undefined {
+  const { voters, learners, relocations = [] } = configuration;
   const members = [...voters, ...learners];
   if (voters.length === 0) return 'the configuration has no voters';
   if (members.length > RAFT_MEMBERS_MAX)
     return `${members.length} members are too many; the limit is ${RAFT_MEMBERS_MAX}`;
-  const strange = members.find(({ id, address }) => id < 0 || !isValidRaftMemberAddress(address));
+  const strange = [...members, ...relocations].find(
+    ({ id, address }) => id < 0 || !isValidRaftMemberAddress(address),
+  );
   return strange === undefined
     ? undefined
     : `member ${strange.id} at ${JSON.stringify(strange.address.slice(0, 100))} is invalid`;

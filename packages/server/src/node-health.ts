@@ -5,6 +5,11 @@ import type { PeerAuth } from '@relevo/node/security/peer-auth';
 import type { PartitionManager, BrokerReplicasStatus } from '@relevo/replicas/partition-manager';
 import type { NodeRuntimeStatus } from '@relevo/services/core/node-description';
 
+interface Admission {
+  /** Why the quorum does not admit this node, if a voter has named a reason. */
+  readonly obstacle: string | undefined;
+}
+
 /** The health of a node, for `/readyz`, for clients and for operators. */
 export class NodeHealth {
   readonly #addressChange: IpChangeHandler;
@@ -12,6 +17,7 @@ export class NodeHealth {
   readonly #directory: LogDirectory;
   readonly #partitions: PartitionManager | undefined;
   readonly #members: PeerAuth | undefined;
+  readonly #quorum: Admission | undefined;
 
   constructor(parts: {
     readonly addressChange: IpChangeHandler;
@@ -23,19 +29,22 @@ export class NodeHealth {
      * Authenticates other nodes with the cluster secret. Undefined if the cluster has no secret.
      */
     readonly members: PeerAuth | undefined;
+    /** Undefined if the node is not a controller. */
+    readonly quorum: Admission | undefined;
   }) {
     this.#addressChange = parts.addressChange;
     this.#freshness = parts.freshness;
     this.#directory = parts.directory;
     this.#partitions = parts.partitions;
     this.#members = parts.members;
+    this.#quorum = parts.quorum;
   }
 
   /** Why the node should get no traffic now; undefined: it is ready. */
   unready(excluded?: 'disk'): string | undefined {
     const why = this.#addressChange.pending ?? this.#freshness.isolationReason;
     if (why !== undefined) {
-      const trouble = this.#members?.trouble;
+      const trouble = this.#members?.trouble ?? this.#quorum?.obstacle;
       return trouble === undefined ? why : `${why}: ${trouble}`;
     }
     const recovering = this.#partitions?.recovering;

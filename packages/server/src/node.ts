@@ -103,8 +103,7 @@ function assemble(
   const measured = { ...deps, timers: localHealth.timers };
   // Calls to other nodes carry the expected cluster id. A mismatch is retried, because stale DNS
   // may have caused it. On a node's very first start, a wrong `cluster.id` is the likelier cause.
-  // So such a node omits the id, and its registration fails with a fatal error instead of being
-  // retried forever.
+  // So such a node omits the id, and its registration fails for good instead of being retried.
   const isNew = (): boolean => directory.incarnations.length <= 1 && image().brokers.size === 0;
   const expected = (): string | undefined => (isNew() ? undefined : config['cluster.id']);
   const inCluster = { ...deps, transport: withExpectedClusterId(transport, expected) };
@@ -158,7 +157,8 @@ function assemble(
       { ...deps, client, lifecycle, freshness, diskHealthCheck },
       defaults.topic,
     );
-  const health = new NodeHealth({ addressChange, freshness, directory, partitions, members });
+  const watched = { addressChange, freshness, directory, partitions, members };
+  const health = new NodeHealth({ ...watched, quorum: controller?.quorum });
   const brokerCalls = new InterBrokerCalls(brokerId(config['node.id']), inCluster);
   const below = {
     ...deps,

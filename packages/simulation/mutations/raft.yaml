@@ -246,3 +246,14 @@
         return { kind: 'remove', id };
   caughtBy: { scenario: new-voters, seed: 1 }
   says: wrong-voters
+
+- name: settings-outlast-relocation
+  why: Nodes look for a replaced machine at the address in their settings, so it stays fenced.
+  edits:
+    - file: raft/src/relocations.ts
+      right: |-
+        return found?.former.includes(address) === true ? found.address : address;
+      wrong: |-
+        return address;
+  caughtBy: { scenario: drills, profile: replaced-machines, seed: 1 }
+  says: are ready

@@ -39,9 +39,13 @@ export const DATA: readonly Job[] = [
     about: [...MOVES, 'test/faults/chaos/{scale,move-kills}'],
     whyLong: 'It replaces all three brokers twice, without and with kills.',
   }),
-  tests('long-membership', [150, 0.6], 'long test/cluster/membership/', {
+  tests('long-membership', [170, 0.6], 'long test/cluster/membership/', {
     guardsData,
-    about: [...MOVES, 'packages/node/src/{controller/voter-changes,lifecycle/decommission-marker}'],
+    about: [
+      ...MOVES,
+      'packages/node/src/{controller/voter-changes,lifecycle/decommission-marker}',
+      'packages/raft/src/relocations',
+    ],
   }),
 
   chaos('mirror', [475, 1.3], '--mirror', {

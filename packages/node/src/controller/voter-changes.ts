@@ -9,6 +9,7 @@ import type { BrokerId } from '@relevo/base/ids';
 import type { InjectableIoPorts } from '@relevo/base/ports';
 import { sleep } from '@relevo/base/sleep';
 import {
+  KEPT_WORK_LEVEL,
   METADATA_VERSION,
   REPLICA_MOVES_FEATURE_LEVEL,
   VOTER_VACANCY_FEATURE_LEVEL,
@@ -35,6 +36,9 @@ const NEEDS_LEVEL = `needs ${METADATA_VERSION} ${REPLICA_MOVES_FEATURE_LEVEL}; "
 
 export const supportsQuorumObservers = ({ features }: ClusterImage): boolean =>
   finalizedFeatureLevel(features, METADATA_VERSION) >= REPLICA_MOVES_FEATURE_LEVEL;
+
+export const supportsRelocations = ({ features }: ClusterImage): boolean =>
+  finalizedFeatureLevel(features, METADATA_VERSION) >= KEPT_WORK_LEVEL;
 
 const keepsVacancies = ({ features }: ClusterImage): boolean =>
   finalizedFeatureLevel(features, METADATA_VERSION) >= VOTER_VACANCY_FEATURE_LEVEL;

@@ -16,6 +16,8 @@ import {
   readFileIfReadable,
   replaceFileDurably,
 } from '@relevo/log/files/checkpoint-file';
+import { isValidRaftMemberAddress } from '@relevo/raft/message-check';
+import { newestRelocations, relocated, type Relocation } from '@relevo/raft/relocations';
 import { DiscoveryService } from '@relevo/rpc/gen/cluster/discovery';
 import type { QuorumMembers } from '@relevo/rpc/gen/cluster/discovery';
 import type { NodeConfig, Voter } from '../config/node-config.ts';
@@ -23,6 +25,7 @@ import type { NodeConfig, Voter } from '../config/node-config.ts';
 const FILE = 'controllers';
 const HISTORY = 'history ';
 const LINE = /^(voter|other) (\d+) (\S+)$/;
+const RELOCATION = /^relocation (\d+) (\d+) (\S+) from (.+)$/;
 /**
  * Limit for the non-voters (observers and former quorum members) that this node remembers, to ask
  * them where the controllers are.
@@ -53,6 +56,8 @@ export class KnownVoters {
   #others: readonly Voter[];
   /** The voters that other nodes named when this node last searched for the controllers. */
   #reported: readonly Voter[] = [];
+  /** The relocations that other nodes have reported. They are kept, because this node's log may be far behind. */
+  #heard: readonly Relocation[] = [];
   #unanswered = 0;
   #writing: Promise<void> = Promise.resolve();
   #timer: TimerHandle | undefined;
@@ -64,14 +69,19 @@ export class KnownVoters {
     this.#path = `${root}/${FILE}`;
     const bytes = readFileIfReadable(deps.disk, this.#path);
     const lines = (bytes && decodeCheckpoint(bytes)) ?? [];
+    const relocations = lines.flatMap((line) => {
+      const [, id, count, address = '', former] = RELOCATION.exec(line) ?? [];
+      if (former === undefined) return [];
+      return { id: Number(id), count: Number(count), address, former: former.split(' ') };
+    });
     const stored = (kind: string): Voter[] =>
       lines.flatMap((line) => {
         const [, found, id, address = ''] = LINE.exec(line) ?? [];
-        return found === kind ? this.#withConfiguredAddress({ id: Number(id), address }) : [];
+        return found === kind ? this.#located({ id: Number(id), address }, relocations) : [];
       });
     const voters = lines.length > 0 ? stored('voter') : config['controller.quorum.voters'];
     const history = lines.find((line) => line.startsWith(HISTORY))?.slice(HISTORY.length) ?? '';
-    this.#members = { voters, observers: [], history };
+    this.#members = { voters, observers: [], history, relocations };
     this.#others = stored('other');
   }
 
@@ -87,7 +97,19 @@ export class KnownVoters {
 
   /** The known voters, and those that other nodes have reported as voters. */
   candidates(): readonly Voter[] {
-    return distinct([...this.voters(), ...this.#reported]);
+    const relocations = this.relocations();
+    return distinct([...this.voters(), ...this.#reported]).map((one) =>
+      this.#located(one, relocations),
+    );
+  }
+
+  relocations(): readonly Relocation[] {
+    return newestRelocations([...this.#members.relocations, ...this.#heard]);
+  }
+
+  hear(relocations: readonly Relocation[]): void {
+    const valid = relocations.filter(({ address }) => isValidRaftMemberAddress(address));
+    this.#heard = newestRelocations([...valid, ...this.#heard]);
   }
 
   /** Where to look for the active controller; at least one address. */
@@ -103,21 +125,18 @@ export class KnownVoters {
 
   learn(members: QuorumMembers): void {
     const before = this.#lines();
-    const voters = members.voters.map((voter) => this.#withConfiguredAddress(voter));
-    const observers = members.observers.map((observer) => this.#withConfiguredAddress(observer));
+    const { history, relocations } = members;
+    const voters = members.voters.map((voter) => this.#located(voter, relocations));
+    const observers = members.observers.map((observer) => this.#located(observer, relocations));
     const all = distinct([...voters, ...observers, ...this.voters(), ...this.#others]);
-    this.#members = { voters, observers, history: members.history };
+    this.#members = { voters, observers, history, relocations };
     this.#others = all.slice(voters.length, voters.length + OTHERS_MAX);
     const lines = this.#lines();
     if (this.#closed || lines.toSorted().join() === before.toSorted().join()) return;
     const { disk, logger } = this.#deps;
     this.#writing = this.#writing
       .then(() =>
-        replaceFileDurably(
-          disk,
-          this.#path,
-          encodeCheckpoint([...lines, HISTORY + members.history]),
-        ),
+        replaceFileDurably(disk, this.#path, encodeCheckpoint([...lines, HISTORY + history])),
       )
       .catch((error: unknown) => {
         const facts = { path: this.#path, error: errorMessageOf(error) };
@@ -168,7 +187,7 @@ export class KnownVoters {
     const troubles: string[] = [];
     const answers = await Promise.all([...addresses].map((to) => this.#ask(to, troubles)));
     if (this.#closed) return;
-    this.#reported = distinct(answers.flat()).map((voter) => this.#withConfiguredAddress(voter));
+    this.#reported = distinct(answers.flat());
     for (const listener of this.#listeners) listener();
     // Warn only if no voter is known at all. Voters that are known but unreachable are reported by
     // the components that wait for them.
@@ -184,7 +203,7 @@ export class KnownVoters {
     try {
       const request = { clusterId: this.#config['cluster.id'] };
       const options = { deadlineMs: timeoutPlusConnectLatency(this.#deps, ANSWER_MS) };
-      const { voters, history } = await channel.call(
+      const { voters, history, relocations } = await channel.call(
         DiscoveryService.findControllers,
         request,
         options,
@@ -193,6 +212,7 @@ export class KnownVoters {
       // gets when it is first formed. Comparing cluster ids is not enough, because former voters
       // may have been wiped, and have formed a new cluster with the same cluster id.
       if (history !== '' && ![history, ''].includes(this.#members.history)) return [];
+      this.hear(relocations);
       return voters.filter(({ id }) => id >= 0).slice(0, OTHERS_MAX);
     } catch (error) {
       troubles.push(`${address}: ${errorMessageOf(error)}`);
@@ -204,16 +224,22 @@ export class KnownVoters {
 
   /**
    * Returns the voter with its address from `controller.quorum.voters`, if it is listed there. That
-   * setting wins, because the stored addresses are useless if all voters have moved.
+   * setting wins, because the stored addresses are useless if all voters have moved. But an address
+   * that the voter has left gives way to its new one.
    */
-  #withConfiguredAddress({ id, address }: Voter): Voter {
-    return this.#config['controller.quorum.voters'].find((one) => one.id === id) ?? { id, address };
+  #located({ id, address }: Voter, relocations: readonly Relocation[]): Voter {
+    const configured = this.#config['controller.quorum.voters'].find((one) => one.id === id);
+    return { id, address: relocated(relocations, id, configured?.address ?? address) };
   }
 
   #lines(): string[] {
     return [
       ...this.voters().map(({ id, address }) => `voter ${id} ${address}`),
       ...this.#others.map(({ id, address }) => `other ${id} ${address}`),
+      ...this.#members.relocations.map(
+        ({ id, count, address, former }) =>
+          `relocation ${id} ${count} ${address} from ${former.join(' ')}`,
+      ),
     ];
   }
 }

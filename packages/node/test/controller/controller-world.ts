@@ -240,7 +240,7 @@ export class ControllerWorld {
           {
             ...ports,
             publisher,
-            members: () => ({ voters: [], observers: [], history: '' }),
+            members: () => ({ voters: [], observers: [], history: '', relocations: [] }),
             propose: (data) => voter?.propose(data) ?? this.quorum.propose(id, ports, data),
             confirm: (awaitsHeartbeat) =>
               voter?.readBarrier(awaitsHeartbeat) ?? this.quorum.confirm(id, ports),

@@ -26,11 +26,21 @@ test('after a restart, a former observer tells the new voters; another founding 
   const world = new SimulationWorld({ seed: 1 });
   await world.run(async () => {
     const before = await boot(world, 9);
-    before.learn({ voters: at(2), observers: at(3), history: 'ours' });
+    before.learn({ voters: at(2), observers: at(3), history: 'ours', relocations: [] });
     await before.close();
     await world.process('node-9').kill({ unsynced: 'lose' });
-    (await boot(world, 1)).learn({ voters: at(1), observers: [], history: 'another' });
-    (await boot(world, 3)).learn({ voters: at(4), observers: at(3), history: 'ours' });
+    (await boot(world, 1)).learn({
+      voters: at(1),
+      observers: [],
+      history: 'another',
+      relocations: [],
+    });
+    (await boot(world, 3)).learn({
+      voters: at(4),
+      observers: at(3),
+      history: 'ours',
+      relocations: [],
+    });
 
     const after = await boot(world, 9);
     expect(after.addresses()).toEqual(['node-2:1']);

@@ -273,7 +273,7 @@ describe('following the log', () => {
         timers: ports.timers,
         publisher,
         clusterId: 'test',
-        members: () => ({ voters: [], observers: [], history: '' }),
+        members: () => ({ voters: [], observers: [], history: '', relocations: [] }),
       });
       const commit = (entries: readonly CommittedEntry[]): void => {
         publisher.applyCommitted(entries);

@@ -68,6 +68,8 @@ interface Broker {
   node?: Node | undefined;
   parts?: BrokerParts;
   stopping?: boolean;
+  /** The gRPC port, if it is no longer the one in `controller.quorum.voters`. */
+  port?: number;
 }
 
 export class SimulatedCluster {
@@ -106,7 +108,15 @@ export class SimulatedCluster {
   }
 
   addressOf(id: number): string {
-    return `${this.hostOf(id)}:${GRPC_PORT}`;
+    return `${this.hostOf(id)}:${this.#brokers[id]?.port ?? GRPC_PORT}`;
+  }
+
+  /** Gives a node that is down another address. `controller.quorum.voters` keeps the first one, on all nodes. */
+  relocate(id: number): void {
+    const broker = this.#broker(id);
+    broker.port = (broker.port ?? GRPC_PORT) + 100;
+    this.reconfigure(id);
+    this.world.note('fault', this.hostOf(id), `it will listen on ${this.addressOf(id)}`);
   }
 
   process(id: number): SimulatedProcess {
@@ -143,7 +153,7 @@ export class SimulatedCluster {
   /** Reads the settings again, for the next start of the broker. */
   reconfigure(id: number): NodeConfig {
     const settings = this.settingsOf(id) ?? {};
-    const voters = this.voters.map((each) => `${each}@${this.addressOf(each)}`).join();
+    const voters = this.voters.map((each) => `${each}@${this.hostOf(each)}:${GRPC_PORT}`).join();
     const { addressChanges } = this.#options;
     const flags = {
       'cluster.id': this.name ?? 'simulated',

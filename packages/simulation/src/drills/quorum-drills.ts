@@ -16,6 +16,7 @@ export const QUORUM_DRILLS: Readonly<Record<string, DrillScript>> = {
   'slow-first-commit': { run: slowFirstCommit },
   'unaware-voter': { run: unawareVoter },
   'unlisted-leader': { run: unlistedLeader },
+  'replaced-machines': { run: replacedMachines },
   'unsynced-majority': { run: unsyncedMajority },
   'snapshot-restart': { snapshotEntries: 4, run: snapshotRestart },
   'early-internal-topic': { hasOneVoter: true, booted: [0, 1], run: earlyInternalTopic },
@@ -63,6 +64,26 @@ async function unlistedLeader(drill: FailureDrillFixture): Promise<void> {
     await drill.boot(id);
   }
   drill.world.note('phase', 'scenario', `node ${leader} is not listed any more`);
+  await drill.untilFullyReplicated();
+}
+
+/**
+ * Two voters in turn return with an empty disk at another address, and the third moves with its disk. No list of
+ * voters is edited. Then all restart, and must find each other although every address in their settings is outdated.
+ */
+async function replacedMachines(drill: FailureDrillFixture): Promise<void> {
+  const { cluster, prng } = drill;
+  await drill.createTopic([0, 1, 2]);
+  for (const [turn, id] of prng.shuffled(cluster.ids).entries()) {
+    await drill.kill(id);
+    if (turn < 2) drill.wipeDisk(id);
+    cluster.relocate(id);
+    await drill.send();
+    await drill.boot(id);
+    await cluster.until(() => cluster.healthProblems());
+  }
+  for (const id of cluster.ids) await drill.kill(id);
+  await drill.boot(...cluster.ids);
   await drill.untilFullyReplicated();
 }
 

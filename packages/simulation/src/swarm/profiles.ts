@@ -343,8 +343,18 @@ export const SWARM_PROFILES: Readonly<Record<SwarmProfileName, SwarmProfile>> = 
     layouts: CLUSTER_LAYOUTS.slice(0, 1),
   },
   addresses: {
-    description: "nodes return at new addresses or at each other's, while DNS is stale",
-    kinds: [...OUTAGES, 'kill', 'silentPowerCut', 'rollingRestart', 'electLeaders', 'create'],
+    description:
+      "nodes return at new addresses or at each other's, also with an empty disk, while DNS is stale",
+    kinds: [
+      ...OUTAGES,
+      'kill',
+      'silentPowerCut',
+      'wipedDisk',
+      'wipedDisk',
+      'rollingRestart',
+      'electLeaders',
+      'create',
+    ],
     workloads: {
       ...RECORDS,
       kafka: 0.15,

@@ -388,6 +388,7 @@ export interface QuorumMembers {
   readonly observers: readonly MemberAddress[];
   /** The founding that the quorum's log goes back to; empty: unknown. */
   readonly history: string;
+  readonly relocations: readonly Relocation[];
 }
 
 /** Creates a QuorumMembers. Missing fields get proto3's default. */
@@ -395,6 +396,7 @@ export const quorumMembers = (init: Partial<QuorumMembers> = {}): QuorumMembers 
   voters: init.voters ?? [],
   observers: init.observers ?? [],
   history: init.history ?? '',
+  relocations: init.relocations ?? [],
 });
 
 export const QuorumMembersCodec: MessageCodec<QuorumMembers> = messageCodec(
@@ -410,6 +412,8 @@ function sizeQuorumMembers(message: QuorumMembers, encoder: Encoder): number {
   for (const item of message.observers)
     size += 1 + encoder.close(encoder.open(), sizeMemberAddress(item, encoder));
   if (message.history !== '') size += 1 + encoder.stringSize(message.history);
+  for (const item of message.relocations)
+    size += 1 + encoder.close(encoder.open(), sizeRelocation(item, encoder));
   return size;
 }
 
@@ -428,12 +432,18 @@ function writeQuorumMembers(message: QuorumMembers, encoder: Encoder): void {
     encoder.byte(26);
     encoder.string(message.history);
   }
+  for (const item of message.relocations) {
+    encoder.byte(34);
+    encoder.nested();
+    writeRelocation(item, encoder);
+  }
 }
 
 function readQuorumMembers(decoder: Decoder, end: number): QuorumMembers {
   const voters: MemberAddress[] = [];
   const observers: MemberAddress[] = [];
   let history: string = '';
+  const relocations: Relocation[] = [];
   while (decoder.at < end) {
     const tag = decoder.uint32();
     switch (tag) {
@@ -446,12 +456,95 @@ function readQuorumMembers(decoder: Decoder, end: number): QuorumMembers {
       case 26:
         history = decoder.string();
         break;
+      case 34:
+        relocations.push(readRelocation(decoder, decoder.end()));
+        break;
       default:
         decoder.skip(tag);
     }
   }
   decoder.close(end);
-  return { voters, observers, history };
+  return { voters, observers, history, relocations };
+}
+
+/** A controller has left addresses that settings may still name. From metadata.version 23. */
+export interface Relocation {
+  readonly id: number;
+  /** host:port of the controller now. */
+  readonly address: string;
+  readonly former: readonly string[];
+  /** How often it has relocated. The higher count is the newer. */
+  readonly count: number;
+}
+
+/** Creates a Relocation. Missing fields get proto3's default. */
+export const relocation = (init: Partial<Relocation> = {}): Relocation => ({
+  id: init.id ?? 0,
+  address: init.address ?? '',
+  former: init.former ?? [],
+  count: init.count ?? 0,
+});
+
+export const RelocationCodec: MessageCodec<Relocation> = messageCodec(
+  sizeRelocation,
+  writeRelocation,
+  readRelocation,
+);
+
+function sizeRelocation(message: Relocation, encoder: Encoder): number {
+  let size = 0;
+  if (message.id !== 0) size += 1 + int32Size(message.id);
+  if (message.address !== '') size += 1 + encoder.stringSize(message.address);
+  for (const item of message.former) size += 1 + encoder.stringSize(item);
+  if (message.count !== 0) size += 1 + int32Size(message.count);
+  return size;
+}
+
+function writeRelocation(message: Relocation, encoder: Encoder): void {
+  if (message.id !== 0) {
+    encoder.byte(8);
+    encoder.int32(message.id);
+  }
+  if (message.address !== '') {
+    encoder.byte(18);
+    encoder.string(message.address);
+  }
+  for (const item of message.former) {
+    encoder.byte(26);
+    encoder.string(item);
+  }
+  if (message.count !== 0) {
+    encoder.byte(32);
+    encoder.int32(message.count);
+  }
+}
+
+function readRelocation(decoder: Decoder, end: number): Relocation {
+  let id: number = 0;
+  let address: string = '';
+  const former: string[] = [];
+  let count: number = 0;
+  while (decoder.at < end) {
+    const tag = decoder.uint32();
+    switch (tag) {
+      case 8:
+        id = decoder.int32();
+        break;
+      case 18:
+        address = decoder.string();
+        break;
+      case 26:
+        former.push(decoder.string());
+        break;
+      case 32:
+        count = decoder.int32();
+        break;
+      default:
+        decoder.skip(tag);
+    }
+  }
+  decoder.close(end);
+  return { id, address, former, count };
 }
 
 export interface MemberAddress {

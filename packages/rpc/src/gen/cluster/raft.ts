@@ -17,6 +17,7 @@ import {
   uint32Size,
   uint64Size,
 } from '../../wire.ts';
+import { type Relocation, RelocationCodec } from '../cluster/discovery.ts';
 import type { Method } from '@relevo/base/ports';
 
 export const VoterState = {
@@ -98,6 +99,12 @@ export interface IntroduceRequest {
   readonly incarnations: readonly string[];
   /** host:port of the sender, for receivers that do not know it. Empty from older versions. */
   readonly address: string;
+  /**
+   * Its advertised host:port, if that differs. A new machine may have the old one's address in its settings.
+   */
+  readonly advertised: string;
+  /** Those that the sender knows, for a receiver whose log is behind. */
+  readonly relocations: readonly Relocation[];
 }
 
 /** Creates a IntroduceRequest. Missing fields get proto3's default. */
@@ -111,6 +118,8 @@ export const introduceRequest = (init: Partial<IntroduceRequest> = {}): Introduc
   founders: init.founders ?? [],
   incarnations: init.incarnations ?? [],
   address: init.address ?? '',
+  advertised: init.advertised ?? '',
+  relocations: init.relocations ?? [],
 });
 
 export const IntroduceRequestCodec: MessageCodec<IntroduceRequest> = messageCodec(
@@ -131,6 +140,9 @@ function sizeIntroduceRequest(message: IntroduceRequest, encoder: Encoder): numb
     size += 1 + encoder.close(encoder.open(), sizeVoterKey(item, encoder));
   for (const item of message.incarnations) size += 1 + encoder.stringSize(item);
   if (message.address !== '') size += 1 + encoder.stringSize(message.address);
+  if (message.advertised !== '') size += 1 + encoder.stringSize(message.advertised);
+  for (const item of message.relocations)
+    size += 1 + encoder.close(encoder.open(), RelocationCodec.size(item, encoder));
   return size;
 }
 
@@ -172,6 +184,15 @@ function writeIntroduceRequest(message: IntroduceRequest, encoder: Encoder): voi
     encoder.byte(74);
     encoder.string(message.address);
   }
+  if (message.advertised !== '') {
+    encoder.byte(82);
+    encoder.string(message.advertised);
+  }
+  for (const item of message.relocations) {
+    encoder.byte(90);
+    encoder.nested();
+    RelocationCodec.write(item, encoder);
+  }
 }
 
 function readIntroduceRequest(decoder: Decoder, end: number): IntroduceRequest {
@@ -184,6 +205,8 @@ function readIntroduceRequest(decoder: Decoder, end: number): IntroduceRequest {
   const founders: VoterKey[] = [];
   const incarnations: string[] = [];
   let address: string = '';
+  let advertised: string = '';
+  const relocations: Relocation[] = [];
   while (decoder.at < end) {
     const tag = decoder.uint32();
     switch (tag) {
@@ -214,12 +237,30 @@ function readIntroduceRequest(decoder: Decoder, end: number): IntroduceRequest {
       case 74:
         address = decoder.string();
         break;
+      case 82:
+        advertised = decoder.string();
+        break;
+      case 90:
+        relocations.push(RelocationCodec.read(decoder, decoder.end()));
+        break;
       default:
         decoder.skip(tag);
     }
   }
   decoder.close(end);
-  return { clusterId, from, fromDirectoryId, to, state, history, founders, incarnations, address };
+  return {
+    clusterId,
+    from,
+    fromDirectoryId,
+    to,
+    state,
+    history,
+    founders,
+    incarnations,
+    address,
+    advertised,
+    relocations,
+  };
 }
 
 export interface IntroduceResponse {
@@ -240,6 +281,8 @@ export interface IntroduceResponse {
    * Its term. A caller cannot forge it, because the answer comes from the voter's own address. 0: none, or not reported.
    */
   readonly term: number;
+  /** Why the quorum does not admit the sender, and what to do. Empty: nothing is in the way. */
+  readonly obstacle: string;
 }
 
 /** Creates a IntroduceResponse. Missing fields get proto3's default. */
@@ -252,6 +295,7 @@ export const introduceResponse = (init: Partial<IntroduceResponse> = {}): Introd
   member: init.member ?? false,
   laterIncarnation: init.laterIncarnation ?? '',
   term: init.term ?? 0,
+  obstacle: init.obstacle ?? '',
 });
 
 export const IntroduceResponseCodec: MessageCodec<IntroduceResponse> = messageCodec(
@@ -270,6 +314,7 @@ function sizeIntroduceResponse(message: IntroduceResponse, encoder: Encoder): nu
   if (message.member) size += 1 + 1;
   if (message.laterIncarnation !== '') size += 1 + encoder.stringSize(message.laterIncarnation);
   if (message.term !== 0) size += 1 + int32Size(message.term);
+  if (message.obstacle !== '') size += 1 + encoder.stringSize(message.obstacle);
   return size;
 }
 
@@ -306,6 +351,10 @@ function writeIntroduceResponse(message: IntroduceResponse, encoder: Encoder): v
     encoder.byte(64);
     encoder.int32(message.term);
   }
+  if (message.obstacle !== '') {
+    encoder.byte(74);
+    encoder.string(message.obstacle);
+  }
 }
 
 function readIntroduceResponse(decoder: Decoder, end: number): IntroduceResponse {
@@ -317,6 +366,7 @@ function readIntroduceResponse(decoder: Decoder, end: number): IntroduceResponse
   let member: boolean = false;
   let laterIncarnation: string = '';
   let term: number = 0;
+  let obstacle: string = '';
   while (decoder.at < end) {
     const tag = decoder.uint32();
     switch (tag) {
@@ -344,12 +394,15 @@ function readIntroduceResponse(decoder: Decoder, end: number): IntroduceResponse
       case 64:
         term = decoder.int32();
         break;
+      case 74:
+        obstacle = decoder.string();
+        break;
       default:
         decoder.skip(tag);
     }
   }
   decoder.close(end);
-  return { refusal, directoryId, state, history, agreed, member, laterIncarnation, term };
+  return { refusal, directoryId, state, history, agreed, member, laterIncarnation, term, obstacle };
 }
 
 export interface RaftMessage {

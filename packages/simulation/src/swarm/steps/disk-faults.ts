@@ -69,8 +69,15 @@ export const DISK_FAULT_ACTIONS: Readonly<Record<DiskFault, SwarmStepAction>> = 
       );
     }),
   ),
-  // The quorum removes a wiped voter, and adds it again with its new identity.
-  wipedDisk: damage((context) => atRest(context, () => context.cluster.wipe(context.id))),
+  // The quorum removes a wiped voter, and adds it again with its new identity. Where addresses
+  // change, the whole machine is replaced, so the settings of all nodes name an outdated address.
+  wipedDisk: damage((context) =>
+    atRest(context, () => {
+      const { cluster, plan, id } = context;
+      cluster.wipe(id);
+      if (plan.addresses !== undefined) cluster.relocate(id);
+    }),
+  ),
   olderDisk: damage(restoreOlderDisk),
   damagedRestart: skipFaultIfResourceLocked('restart', 'cluster', damagedRestart),
   quietDamage: damage(damageIdleReplicaStep),
