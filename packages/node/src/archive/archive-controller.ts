@@ -30,7 +30,8 @@ import {
 } from '@relevo/rpc/gen/cluster/archive';
 import type { BrokerUploads } from '@relevo/rpc/gen/cluster/archive';
 import type { NodeComponent } from '../component.ts';
-import type { ArchiveControllerDeps, ArchiveDeps } from './archive-deps.ts';
+import type { ArchiveDeps } from './archive-deps.ts';
+import type { ArchiveControllerDeps } from './controller-deps.ts';
 import { BackupManager } from './backup-manager.ts';
 import { diskErasureBlockers } from './disk-holds.ts';
 import { KEEP_COMMAND, listedPoints, wrongMarkerText, wronglyMarkedTopics } from './disputes.ts';

@@ -4,7 +4,11 @@ import { FIRST_CLAIM, historyEntryKey, isClaimInDoubt, listHistory } from '@rele
 import type { HistoryEntry } from '@relevo/archive/history';
 import { parseHeartbeatKey, restorePointsFolder } from '@relevo/archive/keys';
 import type { HeartbeatKey } from '@relevo/archive/keys';
-import type { RestorePointHead, RestorePointSummary } from '@relevo/archive/restore-point-catalog';
+import type {
+  RestorePointCatalog,
+  RestorePointHead,
+  RestorePointSummary,
+} from '@relevo/archive/restore-point-catalog';
 import { defined } from '@relevo/base/assert';
 import { utf8Decode } from '@relevo/base/bytes';
 import { escapeControlCharacters } from '@relevo/base/printable';
@@ -13,9 +17,11 @@ import { topicLabelOf } from '@relevo/controller/metadata/topic-image';
 import { TENURES_MAX } from '@relevo/controller/parts/archive';
 import { ownAddressOf } from '../config/node-config.ts';
 import type { NodeConfig } from '../config/node-config.ts';
-import type { ArchiveControllerDeps, ArchiveDeps } from './archive-deps.ts';
+import type { ArchiveControllerDeps } from './controller-deps.ts';
 
-export type DisputeDeps = Pick<ArchiveDeps, keyof ArchiveControllerDeps | 'catalog'>;
+export interface DisputeDeps extends ArchiveControllerDeps {
+  readonly catalog: RestorePointCatalog;
+}
 
 /** What a folder holds, besides its entries, that can show another cluster. */
 export interface Traces {

@@ -33,7 +33,7 @@ import { supportsFolderHistory } from '@relevo/controller/cluster/features';
 import type { ClusterImage } from '@relevo/controller/image';
 import type { FolderTenure } from '@relevo/controller/parts/archive';
 import { ownAddressOf } from '../config/node-config.ts';
-import type { ArchiveControllerDeps } from './archive-deps.ts';
+import type { ArchiveControllerDeps } from './controller-deps.ts';
 import { ArchiveTasks } from './archive-tasks.ts';
 import {
   claimOf,

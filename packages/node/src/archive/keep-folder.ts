@@ -7,7 +7,6 @@ import {
   supportsFolderHistory,
 } from '@relevo/controller/cluster/features';
 import { topicLabelOf } from '@relevo/controller/metadata/topic-image';
-import type { KeepFolderRequest, KeepFolderResponse } from '@relevo/rpc/gen/client/backups';
 import { damagedSpan } from '@relevo/rpc/gen/cluster/archive-objects';
 import type { ArchiveDeps } from './archive-deps.ts';
 import type { BackupManager } from './backup-manager.ts';
@@ -17,8 +16,8 @@ import type { FolderView } from './folder-history.ts';
 export async function keepFolder(
   deps: ArchiveDeps,
   { mutex, health }: BackupManager,
-  { validateOnly }: KeepFolderRequest,
-): Promise<KeepFolderResponse> {
+  { validateOnly }: { readonly validateOnly: boolean },
+): Promise<{ generation: string; dispute: string; unmarkedTopics: string[] }> {
   const { history, image } = deps;
   if (!supportsFolderHistory(image())) {
     const message = `to choose who keeps a folder needs ${METADATA_VERSION} ${KEPT_WORK_LEVEL}: upgrade all nodes, and remove metadata.version.max if it is set`;
