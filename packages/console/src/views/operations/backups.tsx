@@ -149,7 +149,10 @@ function RestoreTopic({ point }: { point: string }): VNode {
     const as = fields('name') || topic;
     if (as === topic && shown === undefined) {
       const plan = await callApi('planTopicRestore', { point, topic });
-      if (plan.readers.length > 0) return void setShown({ topic, plan });
+      if (plan.readers.length > 0) {
+        setShown({ topic, plan });
+        return undefined;
+      }
     }
     const groups = (['point', 'none'] as const).find((one) => one === fields('groups'));
     const restored = await callApi('restoreTopicAt', { point, topic, as, groups });
