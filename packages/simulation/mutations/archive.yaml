@@ -111,3 +111,26 @@
         const limit = this.#roots.round + 1;
   caughtBy: { scenario: swarm, profile: archive, seed: 6 }
   says: B3
+
+- name: copy-owns-folder
+  why: A cluster deletes in its folder although a copy of its disks has written there.
+  edits:
+    - file: node/src/archive/folder-history.ts
+      right: |-
+        const tenure = tenures.at(-1)?.id;
+      wrong: |-
+        const tenure = tenures.at(-1)?.id;
+        verdict = { state: 'proven', dispute: '' };
+  caughtBy: { scenario: forks, profile: copy, seed: 1 }
+  says: 'B4: (a point|the point|original reads)'
+
+- name: predecessor-taken-for-copy
+  why: A new controller takes the entries of the one before it for those of a copy.
+  edits:
+    - file: node/src/archive/disputes.ts
+      right: |-
+        const tenure = tenures.find(({ id }) => id === entry.tenure);
+      wrong: |-
+        const tenure = tenures.slice(-1).find(({ id }) => id === entry.tenure);
+  caughtBy: { scenario: forks, profile: no-fork, seed: 1 }
+  says: 'B4: a false alarm'

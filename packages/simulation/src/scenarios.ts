@@ -13,6 +13,7 @@ import { leaderFailoverScenario } from './scenarios/failover.ts';
 import type { LeaderFailoverScenarioOptions } from './scenarios/failover.ts';
 import { flippedBitsScenario } from './scenarios/flipped-bits.ts';
 import { forgingIntruderScenario } from './scenarios/forging-outsider.ts';
+import { FORK_PROFILES, forksScenario } from './scenarios/forks.ts';
 import { consumerGroupsScenario } from './scenarios/groups.ts';
 import { jobNamesScenario } from './scenarios/job-names.ts';
 import { jobRetriesScenario } from './scenarios/job-retries.ts';
@@ -69,6 +70,7 @@ export type ScenarioName =
   | 'failover'
   | 'flipped-bits'
   | 'forging-outsider'
+  | 'forks'
   | 'groups'
   | 'hostile'
   | 'job-retries'
@@ -118,6 +120,7 @@ export const SCENARIOS: Readonly<Record<ScenarioName, Scenario<ScenarioOptions>>
   failover: leaderFailoverScenario,
   'flipped-bits': flippedBitsScenario,
   'forging-outsider': forgingIntruderScenario,
+  forks: forksScenario,
   groups: consumerGroupsScenario({ speaksKafka: false }),
   hostile: (seed, options) => swarmScenario(seed, { ...options, profile: 'hostile' }),
   'job-retries': jobRetriesScenario,
@@ -163,6 +166,7 @@ export const SCENARIOS: Readonly<Record<ScenarioName, Scenario<ScenarioOptions>>
 export const PROFILES_BY_SCENARIO: Readonly<Partial<Record<ScenarioName, readonly string[]>>> = {
   'degraded-brokers': Object.keys(BROKER_DEGRADATION_SCRIPTS),
   drills: Object.keys(FAILURE_DRILLS_BY_NAME),
+  forks: Object.keys(FORK_PROFILES),
   'log-injuries': [UNSYNCED_TAILS_PROFILE],
   progress: Object.keys(PROGRESS_SCENARIO_PROFILES),
   'replaced-leaders': Object.keys(LEADER_REPLACEMENT_SCRIPTS),

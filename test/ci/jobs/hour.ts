@@ -46,6 +46,7 @@ const NEW_SEEDS = [
   newSeeds('job-retries', 40, '--scenario job-retries --minutes 0.5'),
   newSeeds('progress', 40, '--scenario progress --minutes 0.5'),
   newSeeds('weeks', 40, '--scenario weeks --minutes 0.5'),
+  newSeeds('forks', 40, '--scenario forks --minutes 0.5'),
   freshTests('fresh-properties', [125, 1.9], ['unit,integration,simulations', ...SEEDED_IN_GATE]),
   freshTests(
     'long-models',

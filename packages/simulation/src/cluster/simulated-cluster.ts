@@ -26,6 +26,11 @@ export const LIVENESS_TIMEOUT_MS = 60_000;
 export interface SimulatedClusterOptions {
   /** The cluster's id and the prefix of its host names. Set it if a world has several clusters. */
   readonly name?: string;
+  /**
+   * The cluster whose id this one has, to run on copies of its disks. With `keepsHostNames`, that
+   * cluster's names lead here, for these nodes and for the host `name`.
+   */
+  readonly copyOf?: { readonly cluster: SimulatedCluster; readonly keepsHostNames: boolean };
   /** The object store for the nodes' archive. Default: none. */
   readonly store?: SimulatedObjectStore | undefined;
   /** The cipher with which the nodes encrypt their archive. Default: none. */
@@ -93,6 +98,11 @@ export class SimulatedCluster {
     this.#brokers = this.ids.map((id) => ({ id, process: world.process(this.hostOf(id)) }));
     if (options.addressChanges !== undefined)
       world.network.addresses.changeAtRestarts(this.hosts, options.addressChanges);
+    const { copyOf, name = '' } = options;
+    if (copyOf?.keepsHostNames === true) {
+      const hosts = new Map(this.ids.map((id) => [copyOf.cluster.hostOf(id), this.hostOf(id)]));
+      world.network.addresses.alias([name, ...this.hosts], hosts);
+    }
   }
 
   get addresses(): readonly string[] {
@@ -108,7 +118,7 @@ export class SimulatedCluster {
   }
 
   addressOf(id: number): string {
-    return `${this.hostOf(id)}:${this.#brokers[id]?.port ?? GRPC_PORT}`;
+    return `${this.#hostNameOf(id)}:${this.#brokers[id]?.port ?? GRPC_PORT}`;
   }
 
   /** Gives a node that is down another address. `controller.quorum.voters` keeps the first one, on all nodes. */
@@ -153,10 +163,12 @@ export class SimulatedCluster {
   /** Reads the settings again, for the next start of the broker. */
   reconfigure(id: number): NodeConfig {
     const settings = this.settingsOf(id) ?? {};
-    const voters = this.voters.map((each) => `${each}@${this.hostOf(each)}:${GRPC_PORT}`).join();
-    const { addressChanges } = this.#options;
+    const voters = this.voters
+      .map((each) => `${each}@${this.#hostNameOf(each)}:${GRPC_PORT}`)
+      .join();
+    const { addressChanges, copyOf } = this.#options;
     const flags = {
-      'cluster.id': this.name ?? 'simulated',
+      'cluster.id': (copyOf?.cluster ?? this).name ?? 'simulated',
       'node.id': String(id),
       'process.roles': this.voters.includes(id) ? 'broker,controller' : 'broker',
       'log.dir': DATA_DIR,
@@ -280,6 +292,12 @@ export class SimulatedCluster {
   protected ended(id: number, reason: unknown): void {
     if (this.#options.onEnded === undefined) this.world.fail(reason);
     else this.#options.onEnded(id, reason);
+  }
+
+  /** The name by which nodes and clients know a node's host. */
+  #hostNameOf(id: number): string {
+    const { copyOf } = this.#options;
+    return (copyOf?.keepsHostNames === true ? copyOf.cluster : this).hostOf(id);
   }
 
   #broker(id: number): Broker {

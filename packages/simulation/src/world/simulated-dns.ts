@@ -34,6 +34,8 @@ export class SimulatedDns {
     new Map();
   /** Maps each IP address that was released or newly assigned to its current host, or to undefined if it is free. */
   readonly #holders: Map<string, string | undefined> = new Map();
+  /** For hosts in a network of their own, the hosts that some names mean there. */
+  readonly #aliases: Map<string, ReadonlyMap<string, string>> = new Map();
 
   constructor(scheduler: VirtualTimeScheduler, prng: Prng) {
     this.#scheduler = scheduler;
@@ -43,6 +45,16 @@ export class SimulatedDns {
   changeAtRestarts(hosts: readonly string[], changes: SimulatedDnsChurnSettings): void {
     for (const ip of hosts)
       this.#hosts.set(ip, { ...changes, records: [{ sinceMs: -Infinity, ip }] });
+  }
+
+  /** Lets names mean other hosts for these `askers`, as in a staging network with the names of production. */
+  alias(askers: readonly string[], hostsByName: ReadonlyMap<string, string>): void {
+    for (const asker of askers) this.#aliases.set(asker, hostsByName);
+  }
+
+  /** The host that `asker` means by a name. */
+  hostMeantBy(asker: string, name: string): string {
+    return this.#aliases.get(asker)?.get(name) ?? name;
   }
 
   mayChange(name: string): boolean {
@@ -62,7 +74,7 @@ export class SimulatedDns {
   /** The address that the host `asker` gets for a name. A host always knows its own. */
   resolve(asker: string, name: string): string | undefined {
     const host = this.#hosts.get(name);
-    if (host === undefined) return name;
+    if (host === undefined) return this.hostMeantBy(asker, name);
     const { nowMs } = this.#scheduler;
     const phaseMs = this.#prng.split(`${asker}>${name}`).between(0, host.ttlMs);
     const ageMs = asker === name ? 0 : (nowMs + phaseMs) % host.ttlMs;

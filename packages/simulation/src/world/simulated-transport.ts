@@ -61,7 +61,8 @@ export class SimulatedTransport implements Transport {
     assertAlive(this.#owner);
     const { name, port: asked } = parseSimulatedHostPort(address);
     const host = this.#host;
-    if (name !== host.name && name !== '0.0.0.0') {
+    const meant = this.#network.addresses.hostMeantBy(host.name, name);
+    if (meant !== host.name && name !== '0.0.0.0') {
       return Promise.reject(new Error(`cannot listen on ${address}: this host is ${host.name}`));
     }
     const port = asked === 0 ? host.nextPort++ : asked;
