@@ -18,6 +18,11 @@ const stress = (
   extras: Partial<Job>,
 ) => suite(name, cost, `stress ${options}`, { ...extras, covers: ['test/faults/stress'] });
 
+const MIRROR_COMMANDS = [
+  'packages/mirrors/src/{mirrors.ts,handover/}',
+  'packages/cli/src/{commands/mirror,mirror/,doctor/check-switches}',
+];
+
 export const OPERATIONS: readonly Job[] = [
   tests('long-operations', [190, 0.6], 'long test/cluster/operations/', {
     about: [
@@ -25,6 +30,12 @@ export const OPERATIONS: readonly Job[] = [
       'packages/cli/src/{doctor/,commands/topic-deletion}',
       'packages/controller/src/metadata/deleted-topic-ids',
     ],
+  }),
+  tests('long-mirror-mistakes', [80, 0.6], 'long test/cluster/mirror-commands/mistakes', {
+    about: MIRROR_COMMANDS,
+  }),
+  tests('long-mirror-kills', [280, 0.7], 'long test/cluster/mirror-commands/kills', {
+    about: MIRROR_COMMANDS,
   }),
   tests('long-operator-guides', [285, 0.6], 'long test/guides/{operators,console,deploying}', {
     about: [
