@@ -252,7 +252,7 @@ test('a third site that is ahead of the new one keeps its timeline, and can chan
     );
     await third.mirrors.failover('old');
     await third.mirrors.delete('old');
-    await next.mirrors.rejoin('old', next.definition(), EXECUTE);
+    await next.mirrors.rejoin('old', next.definition(), END_DRILL);
     await next.untilCopied('a');
     expect(await third.target.read('a')).toEqual(SURVIVORS);
   }));
@@ -323,7 +323,7 @@ test('an old site rejoins from its backup', () =>
       const fresh = await restored(stage.source, point);
       await fresh.write('a', 50, 60);
       const wrongWay = new MirrorStage(fresh, stage.target).definition();
-      await expect(stage.mirrors.rejoin('old', wrongWay, EXECUTE)).rejects.toThrow('--end-drill');
+      await expect(stage.mirrors.rejoin('new', wrongWay, EXECUTE)).rejects.toThrow('--end-drill');
       await expectSwitch(
         await new MirrorStage(fresh, stage.target).rejoin(),
         SURVIVORS.toSpliced(10, 0, ...numbers(20, 25)),
