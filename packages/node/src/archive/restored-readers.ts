@@ -89,10 +89,10 @@ export async function chosenPositions(
 ): Promise<Positions | undefined> {
   if (groups === 'none' || newName !== found.topic.name) return undefined;
   const positions = await positionsAt(deps, found);
-  const command = `relevo backup restore ${found.head.point.id} ${shellOption('topic', newName)}${acceptLoss ? ' --accept-loss' : ''} --groups`;
-  const anew = `to let each start where its "from" says, which skips or repeats records: ${command} none`;
+  const command = `relevo backup restore ${found.head.point.id} ${shellOption('topic', newName)}${acceptLoss ? ' --accept-loss' : ''}`;
+  const anew = `to let each start where its "from" says, which skips or repeats records: ${command} --groups none`;
   if (groups !== 'point' && (await readersAt(deps, found, positions)).length > 0) {
-    const message = `nothing was restored, because groups or queues read "${newName}": choose where they go on, with the option "groups". To put them back to the point, so that they repeat what they have done since: ${command} point; ${anew}`;
+    const message = `nothing was restored, because groups or queues read "${newName}": choose where they go on, with the option "groups". To put them back to the point, so that they repeat what they have done since: ${command} --groups point; ${anew}`;
     throw new ApiError('POLICY_VIOLATION', message);
   }
   if (positions.entries.length === 0) return undefined;
