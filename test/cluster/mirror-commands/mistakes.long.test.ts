@@ -69,7 +69,9 @@ describe('rejoin', () => {
 async function interrupt(line: string, at: keyof typeof REQUESTS, signal: NodeJS.Signals) {
   const held = Promise.withResolvers<Socket>();
   let count = 0;
-  onFreezeRequest = (answers) => void (++count === REQUESTS[at] && held.resolve(answers.pause()));
+  onFreezeRequest = (answers) => {
+    if (++count === REQUESTS[at]) held.resolve(answers.pause());
+  };
   const child = spawn(process.execPath, [CLI, 'mirror', 'switch', ...line.split(' ')], {
     env: { ...process.env, ...west.env },
   });
