@@ -17,10 +17,9 @@
   edits:
     - file: node/src/coordinators/internal-topics.ts
       right: |-
-        await controller.createTopic({ ...request, internal: true });
+        await controller.createTopic({ ...request, replicationFactor, internal: true });
       wrong: |-
-        request.replicationFactor = this.#deps.image().brokers.size;
-        await controller.createTopic({ ...request, internal: true });
+        await controller.createTopic({ ...request, replicationFactor: image().brokers.size, internal: true });
   caughtBy: { scenario: drills, profile: early-internal-topic, seed: 1 }
   says: too-few-replicas
 
