@@ -33,6 +33,8 @@ const ALL_DELETERS = {
     'offsets.topic.num.partitions': '1',
     'offsets.retention.check.interval.ms': '1000',
     'archive.range.ms': '100',
+    // A new controller deletes nothing in the store for two of these.
+    'archive.heartbeat.interval.ms': '1000',
     'backup.interval.ms': '0',
   },
 };

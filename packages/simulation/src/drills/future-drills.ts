@@ -21,6 +21,8 @@ const settings = {
   'log.retention.check.interval.ms': '200',
   'log.cleaner.backoff.ms': '200',
   'log.cleaner.dedupe.buffer.size': '65536',
+  // A new controller deletes nothing in the store for two of these.
+  'archive.heartbeat.interval.ms': '1000',
   'backup.interval.ms': '0',
   'backup.retention.ms': String(LIFETIME_MS),
   'deleted.topic.retention.ms': String(LIFETIME_MS),
