@@ -27,6 +27,8 @@ const ROUND_MS = 2_500;
 const POINT_TAKES_MS = 30_000;
 
 export const EXPIRY_WORKLOAD_BROKER_SETTINGS: Readonly<Record<string, string>> = {
+  // A new controller deletes nothing in the store for two of these.
+  'archive.heartbeat.interval.ms': '1000',
   'backup.interval.ms': '5000',
   'backup.retention.ms': `${EXPIRING_DATA_LIFETIME_MS}`,
   'deleted.topic.retention.ms': `${EXPIRING_DATA_LIFETIME_MS}`,
