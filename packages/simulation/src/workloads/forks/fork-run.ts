@@ -214,6 +214,9 @@ export class ForkRun {
     await keeper.backups.keepFolder();
     await this.untilAlarm(keeper, false);
     await keeper.makePoint();
+    // After a stop of days, expiry pauses. The keeper then still lists points that the other history
+    // has collected in good time, and must keep whatever they might refer to.
+    await keeper.client.admin.alterBrokerSettings({ set: { 'backup.restore.pause.ms': 0 } });
     await this.checkCollection(keeper);
   }
 
