@@ -190,22 +190,27 @@ test('a large new topic does not take the others back', async () => {
 test('status and a dry run say what a failover then cuts', async () => {
   const { east, west, create } = await sites('orders', 'slow');
   await write(east, 'orders', 10);
+  // A copy that has not begun would start wherever the source does.
+  await write(east, 'slow', 1);
   await west.ok(`${create} --topics *`);
   await untilMoment(west);
   // The copy reaches no later moment once the source has deleted a record that it lacks.
+  const slow = async () =>
+    (await west.admin.mirrors.status('east')).topics.find(({ name }) => name === 'slow');
   await west.ok('mirror pause east');
   await until(
     'the pause',
-    async () =>
-      (await west.admin.mirrors.status('east')).topics[1].partitions[0].sourceSeenMs <
-      Date.now() - 1_000,
+    async () => (await slow()).partitions[0].sourceSeenMs < Date.now() - 1_000,
     WAIT,
   );
+  // A fetch from before the pause may still be waiting, and gets the first of these.
   await write(east, 'slow', 1);
-  await east.admin.deleteRecords({ topic: 'slow', before: 1 });
+  await write(east, 'slow', 1);
+  await east.admin.deleteRecords({ topic: 'slow', before: 3 });
   await west.ok('mirror resume east');
   await write(east, 'orders', 40);
   await until('the orders', async () => (await endOf(west, 'orders')) === 50, WAIT);
+  await expect.poll(slow, { timeout: 20_000 }).toMatchObject({ name: 'slow', state: 'stopped' });
   expect(await west.fails('mirror status east')).toContain('and cut 40 offsets from orders');
   await east.cluster.broker(1).kill();
   expect(await west.ok('mirror failover east --dry-run')).toMatch(/orders +inside +40 /);
