@@ -28,7 +28,8 @@ export const DATA: readonly Job[] = [
     about: [...ARCHIVE, 'test/faults/chaos/archive'],
     needs: ['micromamba'],
   }),
-  tests('long-archive', [295, 1], 'long test/cluster/{archive/s3,backup/}', {
+  tests('long-archive', [810, 0.5], 'long test/cluster/{archive/s3,backup/}', {
+    whyLong: 'Each command is killed at each of its steps, and a copy must outlast real waits.',
     guardsData,
     about: [...ARCHIVE, 'packages/cli/src/commands/backup'],
     needs: ['micromamba'],
