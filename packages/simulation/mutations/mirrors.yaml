@@ -3,9 +3,9 @@
   edits:
     - file: mirrors/src/moments/failover-point-tracker.ts
       right: |-
-        return behind.length === 0;
+        sourceLossReason(image, entry) !== undefined || !hasReached(entry, topic, moment, progress)
       wrong: |-
-        return true;
+        sourceLossReason(image, entry) !== undefined
   caughtBy: { scenario: swarm, profile: sites, seed: 870 }
   says: 'lost-write:|no-moment:'
 
