@@ -63,6 +63,8 @@ test('restore points and deleted topics that are dated in the future expire, and
     settings: {
       ...ALONE,
       'archive.store': store,
+      // A new controller deletes nothing in the store for two of these.
+      'archive.heartbeat.interval.ms': 1_000,
       'backup.interval.ms': 0,
       'backup.retention.ms': 10_000,
       'deleted.topic.retention.ms': 3_000,
