@@ -117,15 +117,14 @@ async function join({ group, topic, protocol }) {
       : { sessionTimeout: 6000, heartbeatInterval: 500 }),
   });
   const from = { topics: [topic], mode: 'committed', fallbackMode: 'earliest' };
-  member = { consumer, inbox: new Inbox(), topic };
+  member = { consumer, inbox: new Inbox(), topic, commits: [] };
   const stream = await consumer.consume(from);
   void (async () => {
     for await (const message of stream) {
       // Several records are on their way at the same time.
       void member.inbox
         .put([recordOf(message)])
-        .then(() => message.commit())
-        .catch(console.error);
+        .then(() => member.commits.push(message.commit().catch(console.error)));
     }
   })().catch(console.error);
 }
@@ -146,6 +145,9 @@ void serve({
   },
   leave: async () => {
     member.inbox.close();
+    // The last commits begin in the next turn, and closing would drop them.
+    await new Promise(setImmediate);
+    await Promise.all(member.commits);
     await member.consumer.close(true);
   },
   offsetAt: async ({ topic, partition, timestamp }) => {
