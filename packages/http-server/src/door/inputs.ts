@@ -1,4 +1,5 @@
 /** Makes the input of a route from the path, the query and the body of a request. */
+import { validationTextOf } from '@relevo/base/validation-text';
 import { jsonSchemaOfZodType } from '@relevo/http-api/openapi';
 import { hasJsonBody } from '@relevo/http-api/route';
 import type { Route } from '@relevo/http-api/route';
@@ -72,7 +73,7 @@ export function createRouteInputParser(
       body: hasJsonBody(route) ? fieldsIn(body, warnings) : {},
       path: typed(request.params),
     };
-    const parsed = route.input.safeParse(merged(sources, warnings));
+    const parsed = route.input.safeParse(merged(sources, warnings), { error: validationTextOf });
     if (parsed.success) return parsed.data;
     throw invalidRequestError(parsed.error.issues.slice(0, ISSUES_MAX).map(explain).join('; '));
   };

@@ -1,4 +1,5 @@
 /** Parses and validates requests to the Confluent-compatible schema registry API. */
+import { validationTextOf } from '@relevo/base/validation-text';
 import { LATEST_SCHEMA_VERSION } from '@relevo/controller/schemas/lookups';
 import { RegistryError } from '@relevo/controller/schemas/registry-error';
 import { SCHEMA_ID_MAX } from '@relevo/controller/schemas/schema-commands';
@@ -248,6 +249,7 @@ function checked<Value>(shape: z.ZodType<Value>, fields: object, status: number)
     value !== null && value !== '' && !(Array.isArray(value) && value.length === 0);
   const result = shape.safeParse(
     Object.fromEntries(Object.entries(fields).filter(([, value]) => isUsed(value))),
+    { error: validationTextOf },
   );
   if (result.success) return result.data;
   const causes = result.error.issues.map((issue) =>
