@@ -17,6 +17,7 @@ export interface ListedTopic {
   readonly topic: string;
   readonly topicId: string;
   readonly partitions: number;
+  /** The replicas of the partition that has the fewest. */
   readonly replicationFactor: number;
 }
 

@@ -2,6 +2,7 @@
 import { existingTopicRefusal } from '@relevo/domain/existing-topic';
 import { concernsRetention } from '@relevo/domain/retention-settings';
 import { firstTimeline } from '@relevo/domain/timeline';
+import { topicReplicationOf } from '@relevo/domain/topic-replication';
 import {
   AdminService,
   createPartitionsRequest,
@@ -415,8 +416,9 @@ export class Admin {
         topic: name,
         topicId,
         partitions: partitionCount,
-        replicationFactor:
-          (partitions[0]?.replicas.length ?? 0) - (partitions[0]?.adding.length ?? 0),
+        replicationFactor: topicReplicationOf(
+          partitions.map(({ replicas, adding }) => replicas.length - adding.length),
+        ).replicationFactor,
       }))
       .sort((a, b) => (a.topic < b.topic ? -1 : 1));
   }
