@@ -83,6 +83,8 @@ export function SearchResults({ input }: { input: HttpRouteInput<'searchRecords'
             }
           >
             Loosen a filter, or start earlier.
+            {input.text?.includes('=') &&
+              ' "Text" is looked for as it is written. To compare a value, use "Field" or "Header".'}
           </EmptyState>
         )}
       </div>

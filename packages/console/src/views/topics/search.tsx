@@ -3,6 +3,7 @@ import type { VNode } from 'preact';
 import { useLayoutEffect, useRef, useState } from 'preact/hooks';
 import { Checkbox, Field, UrlParamToggle, useSubmit } from '../../components/fields.tsx';
 import { EmptyState } from '../../components/states.tsx';
+import { parseComparison } from '../../lib/comparison.ts';
 import { setUrlParams, useUrlQueryParams } from '../../lib/router.ts';
 import { RecordRangeFields, recordRangeOf, recordRangeUrlParams } from './range.tsx';
 import { KeyFormat } from './record-tools.tsx';
@@ -23,8 +24,8 @@ export function RecordSearchView({ topic }: { topic: string }): VNode {
     );
     setRound(round + 1);
   });
-  const [headerKey = '', headerValue] = param('header').split(/=(.*)/s);
-  const [path = '', value = ''] = param('field').split(/\s*==?\s*(.*)/s);
+  const { name: headerKey, value: headerValue } = parseComparison(param('header'));
+  const { name: path, value = '' } = parseComparison(param('field'));
   const input: HttpRouteInput<'searchRecords'> = {
     topic,
     ...recordRangeOf(param),
@@ -67,12 +68,15 @@ export function RecordSearchView({ topic }: { topic: string }): VNode {
             defaultValue={param('field')}
             placeholder="customer.id=42"
             pattern="[^=]*[^=!<>]=.*"
+            hint={understood(path, value)}
           />
           <Field
             label="Header"
             name="header"
             defaultValue={param('header')}
             placeholder="name, or name=value"
+            pattern="[^=]*[^=!<>](=.*)?"
+            hint={understood(headerKey, headerValue)}
           />
         </div>
         <Field
@@ -103,3 +107,6 @@ export function RecordSearchView({ topic }: { topic: string }): VNode {
     </>
   );
 }
+
+const understood = (name: string, value: string | undefined): string =>
+  name && `Searched: ${name} ${value === undefined ? 'is present' : `is ${JSON.stringify(value)}`}`;
