@@ -7,10 +7,12 @@ import { useErrorBoundary, useLayoutEffect } from 'preact/hooks';
 import { setBrokerUrls } from './api/brokers.ts';
 import { asError } from './api/call.ts';
 import { storedBearerToken, usesCertificate } from './api/credentials.ts';
+import { OutageContext, outageOf } from './api/outage.ts';
 import { clusterRight, groupRight, topicRight, SessionContext, useHasRight } from './api/rights.ts';
-import { BrokerOutageReactContext, useQuery } from './api/use-query.ts';
+import { useQuery } from './api/use-query.ts';
 import { Page } from './components/layout.tsx';
 import { EmptyState, WhenLoaded, RequireRight } from './components/states.tsx';
+import { pageAt } from './lib/pages.ts';
 import { usePath } from './lib/router.ts';
 import { ConsoleShell } from './shell.tsx';
 import { ClusterPage } from './views/cluster/cluster.tsx';
@@ -57,7 +59,7 @@ export function App(): VNode {
   return (
     // If another cluster answers at the same address, the key closes the dialog that was opened for the first.
     <SessionContext.Provider key={session.clusterId} value={session}>
-      <BrokerOutageReactContext.Provider value={heartbeat.error}>
+      <OutageContext.Provider value={outageOf(heartbeat)}>
         <ConsoleShell session={session} isConnected={heartbeat.error === undefined}>
           <View
             key={path
@@ -66,16 +68,13 @@ export function App(): VNode {
             path={path}
           />
         </ConsoleShell>
-      </BrokerOutageReactContext.Provider>
+      </OutageContext.Provider>
     </SessionContext.Provider>
   );
 }
 
-function View({
-  path: [section, name, tab, partition, offset],
-}: {
-  path: readonly string[];
-}): VNode {
+function View({ path }: { path: readonly string[] }): VNode {
+  const [, name = '', tab, partition, offset] = path;
   const [crash] = useErrorBoundary((error) => console.error(error));
   const seesCluster = useHasRight(clusterRight('describe'));
   if (crash)
@@ -84,50 +83,56 @@ function View({
         Reload the page. If it fails again, please report this: {asError(crash).message}
       </EmptyState>
     );
-  switch (section) {
-    case undefined:
+  switch (pageAt(path)) {
+    case '/':
       return (
         <WhenLoaded query={seesCluster}>{(may) => (may ? <ClusterPage /> : <Topics />)}</WhenLoaded>
       );
-    case 'topics':
-      if (name === undefined) return <Topics />;
-      if (offset === undefined)
-        return (
-          <RequireRight right={topicRight('describe', name)}>
-            <TopicPage name={name} tab={tab} />
-          </RequireRight>
-        );
+    case '/topics':
+      return <Topics />;
+    case '/topics/:topic':
+      return (
+        <RequireRight right={topicRight('describe', name)}>
+          <TopicPage name={name} tab={tab} />
+        </RequireRight>
+      );
+    case '/topics/:topic/records/:partition/:offset':
       return (
         <RequireRight right={topicRight('read', name)}>
           <RecordTrace topic={name} partition={Number(partition)} offset={Number(offset)} />
         </RequireRight>
       );
-    // The page's path is /registry, because the Schema Registry API uses /schemas and /subjects.
-    case 'registry':
-      return name === undefined ? <SchemaSubjectsPage /> : <SchemaSubjectPage name={name} />;
-    case 'groups':
-      if (name === undefined) return <GroupsPage />;
+    case '/registry':
+      return <SchemaSubjectsPage />;
+    case '/registry/:subject':
+      return <SchemaSubjectPage name={name} />;
+    case '/groups':
+      return <GroupsPage />;
+    case '/groups/:group':
       return (
         <RequireRight right={groupRight('describe', name)}>
           <GroupPage name={name} tab={tab} />
         </RequireRight>
       );
-    case 'queues':
-      if (name === undefined) return <Queues />;
+    case '/queues':
+      return <Queues />;
+    case '/queues/:queue':
       return (
         <RequireRight right={groupRight('describe', name)}>
           <QueuePage name={name} tab={tab} />
         </RequireRight>
       );
-    case 'streams':
-      if (name === undefined) return <StreamApplicationsPage />;
+    case '/streams':
+      return <StreamApplicationsPage />;
+    case '/streams/:application':
       return (
         <RequireRight right={groupRight('describe', name)}>
           <StreamApplicationPage id={name} tab={tab} />
         </RequireRight>
       );
-    case 'pipelines':
-      if (name === undefined) return <Pipelines />;
+    case '/pipelines':
+      return <Pipelines />;
+    case '/pipelines/:pipeline':
       return (
         <RequireRight right={groupRight('describe', name + PIPELINE_GROUP_SUFFIX)}>
           <RequireRight right={topicRight('read', name + PIPELINE_STATUS_TOPIC_SUFFIX)}>
@@ -135,19 +140,20 @@ function View({
           </RequireRight>
         </RequireRight>
       );
-    case 'transactions':
+    case '/transactions':
       return <Transactions />;
-    case 'mqtt':
+    case '/mqtt':
+    case '/mqtt/:client':
       return (
         <RequireRight right={clusterRight('describe')}>
-          {name === undefined ? <MqttClients /> : <MqttClient id={name} />}
+          {name === '' ? <MqttClients /> : <MqttClient id={name} />}
         </RequireRight>
       );
-    case 'operations':
+    case '/operations':
       return <OperationsPage tab={name} />;
-    case 'security':
+    case '/security':
       return <SecurityPage tab={name} />;
-    default:
+    case undefined:
       return (
         <Page title="Not found">
           <EmptyState title="There is no such page">

@@ -622,6 +622,7 @@ function buildHttpDoor({ config, node, env }: Wiring, built: Services) {
     ...built.inspection,
     ...built.schemas.registry,
     backups: node.backups,
+    freshness: node.freshness,
     schedules: built.schedules.schedules,
     jobCalls: built.names.jobCalls,
     namedSends: built.names.namedSends,

@@ -8,13 +8,14 @@ const RECONNECT_MS = 500;
 interface Listener {
   readonly signal: AbortSignal;
   readonly onRecord: (json: string) => void;
-  readonly onConnected: (isConnected: boolean) => void;
+  /** Called with the reason, which may be empty, when the stream is down, and with undefined when it runs. */
+  readonly onTrouble: (reason: string | undefined) => void;
 }
 
 /** Follows a topic until the signal aborts. Rejects only if a retry cannot help. */
 export async function tailTopicRecords(
   input: HttpRouteInput<'followRecords'>,
-  { signal, onRecord, onConnected }: Listener,
+  { signal, onRecord, onTrouble }: Listener,
 ): Promise<void> {
   const headers: Record<string, string> = {};
   while (!signal.aborted) {
@@ -22,6 +23,7 @@ export async function tailTopicRecords(
     // Buffer records until the server sends the next event id. A reconnect resumes from the last
     // id, so records shown before then would appear twice.
     const pending: string[] = [];
+    let reason = '';
     try {
       const response = await sendHttpRequestToBroker(line, 'followRecords', input, {
         signal,
@@ -29,7 +31,7 @@ export async function tailTopicRecords(
       });
       for await (const { event = 'message', id, data } of eventsOf(response)) {
         if (event === 'problem') throw new ApiError(JSON.parse(data ?? '') as HttpProblemDetails);
-        if (event === 'ready') onConnected(true);
+        if (event === 'ready') onTrouble(undefined);
         if (event === 'message' && data !== undefined) pending.push(data);
         if (id === undefined) continue;
         headers['Last-Event-ID'] = id;
@@ -38,9 +40,10 @@ export async function tailTopicRecords(
     } catch (error) {
       if (signal.aborted) return;
       if (!(error instanceof ApiError)) switchToNextBroker(line);
-      else if (!error.retriable) throw error;
+      else if (error.retriable) reason = error.message;
+      else throw error;
     }
-    onConnected(false);
+    onTrouble(reason);
     await sleep(RECONNECT_MS);
   }
 }

@@ -1,14 +1,15 @@
 import type { HttpRouteInput, HttpRouteOutput } from '@relevo/http-api/api';
-import { createContext } from 'preact';
-import { useContext, useLayoutEffect, useState } from 'preact/hooks';
+import { useLayoutEffect, useState } from 'preact/hooks';
 import { ObservableValue, useObservableValue } from '../lib/observable-value.ts';
 import { ApiError, asError, callApi, isForbidden, isRetriable, sleep } from './call.ts';
 import { storedBearerToken } from './credentials.ts';
+import { QUIET_MS } from './outage.ts';
 import type { ApiRouteName } from './routes.ts';
 
 const RETRY_MS = 500;
-/** Retriable errors are hidden for this long, so that a failover shows no error. */
-const QUIET_MS = 4_000;
+/** The last answer counts as out of date when the next one has been awaited for this long. */
+const SLOW_MS = 10_000;
+const SLOW = new Error('The broker is slow to answer.');
 const ANSWERS_MAX = 50;
 
 /** The state of an API request. It is loading if neither field is set. After an error, `data` is the last answer. */
@@ -17,10 +18,11 @@ export interface ApiQueryState<Data> {
   /** When `data` arrived, by the browser's clock. */
   readonly answeredMs?: number | undefined;
   readonly error?: Error | undefined;
+  /** Whether `data` stays as it is, because the query is not polled any more. */
+  readonly isSnapshot?: boolean;
+  /** Asks again at once, and resolves when the new answer is set. */
+  readonly reload?: () => Promise<void>;
 }
-
-/** The heartbeat's error while no broker answers. It marks all polled data as old, without waiting for each query to fail. */
-export const BrokerOutageReactContext = createContext<Error | undefined>(undefined);
 
 export const isQueryNotFound = ({ error }: ApiQueryState<unknown>): boolean =>
   error instanceof ApiError && error.status === 404;
@@ -28,7 +30,7 @@ export const isQueryNotFound = ({ error }: ApiQueryState<unknown>): boolean =>
 /** Caches recent answers, so that a view that the user returns to shows its data at once. */
 const answers = new Map<string, ApiQueryState<unknown>>();
 /** The requests in flight. Components that make the same query share one. */
-const running = new Map<string, Promise<unknown>>();
+const running = new Map<string, { answer: Promise<unknown>; startMs: number }>();
 const generation = new ObservableValue(0);
 storedBearerToken.subscribe(() => answers.clear());
 
@@ -38,11 +40,15 @@ export function refreshQueries(): void {
   generation.set(generation.value + 1);
 }
 
-/** Polls an API route every `everyMs` (0: once) while the tab is visible. Does nothing if `input` is undefined. */
+/**
+ * Polls an API route every `everyMs` (0: once) while the tab is visible, until an answer `isFinal`.
+ * Does nothing if `input` is undefined.
+ */
 export function useQuery<Route extends ApiRouteName>(
   name: Route,
   input: HttpRouteInput<Route> | undefined,
   everyMs = 3_000,
+  isFinal: (data: HttpRouteOutput<Route>) => boolean = () => everyMs === 0,
 ): ApiQueryState<HttpRouteOutput<Route>> {
   const key = JSON.stringify([name, input, useObservableValue(storedBearerToken)]);
   const [state, setState] = useState<ApiQueryState<unknown> & { key: string }>({ key: '' });
@@ -57,7 +63,7 @@ export function useQuery<Route extends ApiRouteName>(
           const answer = await shared(key, () => callApi(name, given));
           if (isWanted) setState({ key, ...answer });
           failingSinceMs = undefined;
-          if (everyMs === 0) return;
+          if (isFinal(answer.data)) return;
           // A cluster that answers slowly is asked less often.
           await sleep(Math.min(everyMs + 4 * (performance.now() - startMs), 4 * everyMs));
         } catch (error) {
@@ -79,17 +85,31 @@ export function useQuery<Route extends ApiRouteName>(
   const query = (state.key === key ? state : (answers.get(key) ?? {})) as ApiQueryState<
     HttpRouteOutput<Route>
   >;
-  const outage = useContext(BrokerOutageReactContext);
-  return outage && input !== undefined && everyMs > 0 ? { ...query, error: outage } : query;
+  if (input === undefined || query.data === undefined) return query;
+  // The heartbeat renders every page again, so a slow answer is noticed without a timer.
+  const isSlow = performance.now() - (running.get(key)?.startMs ?? Infinity) > SLOW_MS;
+  return {
+    ...query,
+    error: query.error ?? (isSlow ? SLOW : undefined),
+    isSnapshot: isFinal(query.data),
+    async reload() {
+      // A request that is in flight may have been answered before the change that matters.
+      running.delete(key);
+      setState({ key, ...(await shared(key, () => callApi(name, input))) });
+    },
+  };
 }
 
-async function shared(
+async function shared<Data>(
   key: string,
-  request: () => Promise<unknown>,
-): Promise<ApiQueryState<unknown>> {
-  const answer = running.get(key) ?? request().finally(() => running.delete(key));
-  running.set(key, answer);
-  const query = { data: await answer, answeredMs: Date.now() };
+  request: () => Promise<Data>,
+): Promise<{ data: Data; answeredMs: number }> {
+  const asked = running.get(key) ?? {
+    answer: request().finally(() => running.delete(key)),
+    startMs: performance.now(),
+  };
+  running.set(key, asked);
+  const query = { data: (await asked.answer) as Data, answeredMs: Date.now() };
   answers.delete(key);
   answers.set(key, query);
   for (const old of [...answers.keys()].slice(0, -ANSWERS_MAX)) answers.delete(old);

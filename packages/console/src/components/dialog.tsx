@@ -1,6 +1,6 @@
 /** The dialogs in which users make changes. They are rendered outside the page, so a data refresh keeps them open. */
 import type { Right } from '@relevo/base/rights';
-import type { ComponentChildren, VNode } from 'preact';
+import type { VNode } from 'preact';
 import { useEffect, useLayoutEffect, useRef, useState } from 'preact/hooks';
 import { describeRight, useClusterName, useHasRight } from '../api/rights.ts';
 import { refreshQueries } from '../api/use-query.ts';
@@ -9,12 +9,12 @@ import { usePath } from '../lib/router.ts';
 import { ObservableValue, useObservableValue } from '../lib/observable-value.ts';
 import { useDoubleSubmitGuard } from '../lib/use-repeat-guard.ts';
 import { escapeHiddenCharacters } from '../lib/visible.ts';
+import { checkOpenedOffer, openedOffer, useOffer } from './dialog-offers.ts';
 import { Field, formFieldsOf, useSubmit, type FormFields } from './fields.tsx';
 import type { ChildrenProps } from './layout.tsx';
 import { Notice, withCodeSpans } from './states.tsx';
 
 const TOAST_MS = 6_000;
-const opened = new ObservableValue<ComponentChildren>(undefined);
 const toast = new ObservableValue('');
 const warned = new ObservableValue<DialogOutcome | undefined>(undefined);
 
@@ -26,14 +26,14 @@ export interface DialogOutcome {
 export function Overlays(): VNode {
   const message = useObservableValue(toast);
   const outcome = useObservableValue(warned);
-  useLayoutEffect(() => () => opened.set(undefined), [usePath().join('/')]);
+  useLayoutEffect(() => () => openedOffer.set(undefined), [usePath().join('/')]);
   useEffect(() => {
     const timer = setTimeout(() => toast.set(''), TOAST_MS);
     return () => clearTimeout(timer);
   }, [message]);
   return (
     <>
-      {useObservableValue(opened)}
+      {useObservableValue(openedOffer)?.dialog}
       {outcome && <Warnings {...outcome} />}
       <div role="status">{message && <p class="toast">{message}</p>}</div>
     </>
@@ -84,17 +84,18 @@ interface ActionProps extends ChildrenProps {
   readonly obstacle?: string | false;
 }
 
-/** A button that opens its child, which is a dialog. */
+/** A button that opens its child, which is a dialog. The child acts only while its props are true: see dialog-offers.ts. */
 export function DialogButton({ label, kind, rights, obstacle, children }: ActionProps): VNode {
   const may = useHasRight(...rights).data;
   const why = may === false ? `You need ${rights.map(describeRight).join(' or ')}.` : obstacle;
+  const offer = useOffer({ label, dialog: children, obstacle });
   return (
     <button
       type="button"
       class={kind}
       disabled={!may || Boolean(why)}
       title={why ? escapeHiddenCharacters(why) : undefined}
-      onClick={() => opened.set(children)}
+      onClick={() => openedOffer.set(offer)}
     >
       {label}
     </button>
@@ -109,9 +110,19 @@ interface DialogProps extends ChildrenProps {
   /** Makes the change, and resolves to a message about it. If that is undefined, the dialog stays open for its next step. */
   readonly run: (fields: FormFields) => Promise<string | DialogOutcome | undefined>;
   readonly onEdit?: (fields: FormFields) => void;
+  /** For a dialog that relies on nothing that the page shows, or that checks its facts itself. */
+  readonly isIndependent?: boolean;
 }
 
-export function Dialog({ title, verb, confirm, run, onEdit, children }: DialogProps): VNode {
+export function Dialog({
+  title,
+  verb,
+  confirm,
+  run,
+  onEdit,
+  isIndependent,
+  children,
+}: DialogProps): VNode {
   const dialog = useRef<HTMLDialogElement>(null);
   const [typed, setTyped] = useState('');
   useLayoutEffect(() => dialog.current?.showModal(), []);
@@ -123,9 +134,10 @@ export function Dialog({ title, verb, confirm, run, onEdit, children }: DialogPr
   const close = (): void => {
     if (dialog.current === null) return;
     dialog.current.close();
-    opened.set(undefined);
+    openedOffer.set(undefined);
   };
   const { onSubmit, isBusy, error } = useSubmit(async (fields) => {
+    if (!isIndependent) await checkOpenedOffer();
     const done = await run(fields);
     if (done === undefined) return setStep(step + 1);
     close();
@@ -185,7 +197,7 @@ export function Dialog({ title, verb, confirm, run, onEdit, children }: DialogPr
   );
 }
 
-interface PreviewProps<Plan> extends Omit<DialogProps, 'run' | 'onEdit'> {
+interface PreviewProps<Plan> extends Omit<DialogProps, 'run' | 'onEdit' | 'isIndependent'> {
   readonly preview: (fields: FormFields) => Promise<Plan>;
   readonly show: (plan: Plan) => VNode;
   /**
@@ -218,6 +230,7 @@ export function PreviewDialog<Plan>({
       verb={shown ? verb : 'Preview'}
       confirm={shown && confirm}
       run={step}
+      isIndependent
       onEdit={() => setShown(undefined)}
     >
       {children}

@@ -1,9 +1,12 @@
 import { Fragment, type ComponentChildren, type VNode } from 'preact';
-import { useEffect, useState } from 'preact/hooks';
+import { useContext, useEffect, useState } from 'preact/hooks';
+import { OutageContext } from '../api/outage.ts';
 import { useClusterName } from '../api/rights.ts';
 import type { ApiQueryState } from '../api/use-query.ts';
 import { formatDuration } from '../lib/format.ts';
 import { escapeHiddenCharacters } from '../lib/visible.ts';
+import { FactsOf } from './facts.tsx';
+import { OutageNotice } from './states.tsx';
 
 export type Tone = 'plain' | 'info' | 'good' | 'warning' | 'bad';
 
@@ -15,14 +18,24 @@ interface PageProps extends ChildrenProps {
   readonly title: string;
   /** The breadcrumb links to this page's parent pages. */
   readonly above?: readonly (readonly [label: string, path: string])[];
-  /** The query that `status` comes from. While it fails, the age of its last answer is shown instead. */
+  /** The query that `status` and `actions` come from. While it fails, the age of its last answer is shown instead. */
   readonly query?: ApiQueryState<unknown>;
   readonly status?: ComponentChildren;
   readonly actions?: ComponentChildren;
 }
 
-export function Page({ title, above = [], query, status, actions, children }: PageProps): VNode {
+export function Page({
+  title,
+  above = [],
+  query = {},
+  status,
+  actions,
+  children,
+}: PageProps): VNode {
   useTitle(title);
+  const outage = useContext(OutageContext);
+  const failedMs = query.error && query.answeredMs;
+  const sinceMs = Math.min(outage?.sinceMs ?? Infinity, failedMs ?? Infinity);
   return (
     <>
       <header class="page-head">
@@ -32,9 +45,12 @@ export function Page({ title, above = [], query, status, actions, children }: Pa
           </a>
         ))}
         <h1>{title}</h1>
-        {query?.error && query.answeredMs ? <Age sinceMs={query.answeredMs} /> : status}
-        <div class="actions">{actions}</div>
+        {outage || failedMs ? <Age sinceMs={sinceMs} /> : status}
+        <div class="actions">
+          <FactsOf query={query}>{actions}</FactsOf>
+        </div>
       </header>
+      {outage && <OutageNotice {...outage} />}
       {children}
     </>
   );
@@ -57,7 +73,8 @@ function Age({ sinceMs }: { sinceMs: number }): VNode {
   }, []);
   return (
     <Badge tone="warning">
-      Last known state, {formatDuration(Math.max(0, nowMs - sinceMs))} old
+      Last known state
+      {Number.isFinite(sinceMs) && `, ${formatDuration(Math.max(0, nowMs - sinceMs))} old`}
     </Badge>
   );
 }
@@ -119,7 +136,10 @@ export function Stats({ of }: { of: Readonly<Record<string, ComponentChildren>> 
   );
 }
 
+/** A good state that is out of date is shown as past, because green means "now". */
 export function Badge({ tone = 'plain', children }: ChildrenProps & { tone?: Tone }): VNode {
+  if (useContext(OutageContext) && tone === 'good')
+    return <span class="badge plain">was {children}</span>;
   return <span class={`badge ${tone}`}>{children}</span>;
 }
 
@@ -137,6 +157,7 @@ const TONES: Readonly<Record<string, Tone>> = {
   delayed: 'warning',
   open: 'warning',
   offline: 'warning',
+  'partitions offline': 'bad',
   paused: 'warning',
   retrying: 'warning',
   lost: 'bad',

@@ -90,7 +90,7 @@ export function SettingsTable({ settings, right, alter }: Props): VNode {
             <small>{row.fixed}</small>
           ) : (
             <DialogButton label="Edit" rights={[right]}>
-              <EditSetting setting={row} alter={alter} />
+              <EditSetting key={row.name} setting={row} alter={alter} />
             </DialogButton>
           ),
         ),
@@ -127,7 +127,11 @@ function EditSetting({
       onEdit={(fields) => setEdited({ typed: fields('value'), unsets: fields('unset') !== '' })}
     >
       {note && <p>{withCodeSpans(note)}</p>}
-      <Field label="Value" name="value" defaultValue={value} hint={hint} />
+      <p>
+        It is now {value === '' ? <i>none</i> : <code>{value}</code>}{' '}
+        {humanReadableSettingSuffix(name, value)}
+      </p>
+      <Field label="Value" name="value" defaultValue={edited.typed} hint={hint} />
       {!isDefault && <Checkbox label="Go back to the default instead" name="unset" />}
       {loss && <Notice tone="warning">{loss}. What is deleted does not come back.</Notice>}
     </Dialog>

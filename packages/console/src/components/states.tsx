@@ -1,13 +1,15 @@
 /** What a view shows when it is empty, loading, failed or forbidden. */
 import { NO_BROKER } from '@relevo/base/ids';
 import type { Right } from '@relevo/base/rights';
-import { createContext, type ComponentChildren, type VNode } from 'preact';
+import { type ComponentChildren, type VNode } from 'preact';
 import { useContext } from 'preact/hooks';
+import { OutageContext, type Outage } from '../api/outage.ts';
 import { describeRight, useHasRight } from '../api/rights.ts';
 import { refreshQueries, type ApiQueryState } from '../api/use-query.ts';
 import { formatTime } from '../lib/format.ts';
 import { CommandSnippet, TextWithCliConnection } from './command.tsx';
 import type { ChildrenProps, Tone } from './layout.tsx';
+import { FactsOf, outageOfQuery, QueriesContext } from './facts.tsx';
 
 export function EmptyState({ title, children }: ChildrenProps & { title: string }): VNode {
   return (
@@ -31,27 +33,42 @@ export const withCodeSpans = (note: string): ComponentChildren =>
     .split('`')
     .map((part, index) => (index % 2 === 0 ? part : <CommandSnippet>{part}</CommandSnippet>));
 
-/** The error that an enclosing `WhenLoaded` shows, so that an outage is reported once. */
-const ShownError = createContext<Error | undefined>(undefined);
+export function OutageNotice({ error, sinceMs }: Outage): VNode {
+  return (
+    <Notice tone="warning">
+      <span class="stale">
+        This is the last known state{sinceMs && `, as of ${formatTime(sinceMs)}`}.
+      </span>{' '}
+      {error.message}
+    </Notice>
+  );
+}
 
 export function WhenLoaded<Data>({
-  query: { data, answeredMs, error },
+  query,
   children,
 }: {
   query: ApiQueryState<Data>;
   children: (data: Data) => ComponentChildren;
 }): VNode {
-  const shownError = useContext(ShownError);
+  const { data, answeredMs, error, isSnapshot } = query;
+  // What an enclosing page or view says about the age of the facts is not repeated.
+  const outage = useContext(OutageContext);
+  const own = outageOfQuery(query, outage);
+  const isDated = useContext(QueriesContext).some((outer) => outer.isSnapshot);
   if (data !== undefined) {
     return (
       <>
-        {error && error !== shownError && (
-          <Notice tone="warning">
-            <span class="stale">This is the last known state, as of {formatTime(answeredMs)}.</span>{' '}
-            {error.message}
-          </Notice>
+        {own && own !== outage && <OutageNotice {...own} />}
+        <FactsOf query={query}>{children(data)}</FactsOf>
+        {isSnapshot && !isDated && (
+          <p class="as-of">
+            <small>As of {formatTime(answeredMs)}</small>{' '}
+            <button type="button" onClick={refreshQueries}>
+              Refresh
+            </button>
+          </p>
         )}
-        <ShownError.Provider value={error ?? shownError}>{children(data)}</ShownError.Provider>
       </>
     );
   }

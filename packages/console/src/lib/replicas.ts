@@ -1,3 +1,4 @@
+import { topicReplicationOf, type TopicReplication } from '@relevo/domain/topic-replication';
 import type { HttpRouteOutput } from '@relevo/http-api/api';
 import { formatCount } from './format.ts';
 
@@ -31,3 +32,15 @@ export function replicaRoleAndLagText(partition: ListedPartitionReplicas, broker
 /** Returns the replication factor, without the replicas that a reassignment is adding. */
 export const replicationFactorOf = ({ replicas, adding = [] }: ListedPartitionReplicas): number =>
   replicas.length - adding.length;
+
+/** Sums up the replicas that the partitions have once their reassignments are done. */
+export const replicationOf = (partitions: readonly ListedPartitionReplicas[]): TopicReplication =>
+  topicReplicationOf(
+    partitions.map(({ replicas, removing = [] }) => replicas.length - removing.length),
+  );
+
+export const replicationText = ({
+  replicationFactor,
+  replicationFactorMax,
+}: TopicReplication): string =>
+  `${replicationFactor}${replicationFactorMax ? ` to ${replicationFactorMax}` : ''}`;

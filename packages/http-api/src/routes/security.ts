@@ -47,6 +47,12 @@ export const SECURITY_ROUTES = {
           version: stringSchema,
           broker: numberSchema.describe('The one that answers.'),
           brokers: z.array(z.object({ id: numberSchema, url: stringSchema })),
+          stale: z
+            .object({ ageMs: numberSchema.optional().describe('Missing: unknown.') })
+            .optional()
+            .describe(
+              'Set while this broker is out of touch with the controller, and answers from what it last knew.',
+            ),
           commandOptions: stringSchema.describe(
             'The options with which the command `relevo` reaches this broker, quoted for a shell.',
           ),

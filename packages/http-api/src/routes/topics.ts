@@ -61,7 +61,10 @@ export const TOPIC_ROUTES = {
           name: stringSchema,
           internal: booleanSchema,
           partitions: numberSchema,
-          replicationFactor: numberSchema,
+          replicationFactor: numberSchema.describe('Of the partition with the fewest replicas.'),
+          replicationFactorMax: numberSchema
+            .optional()
+            .describe('Set if other partitions have more.'),
           underReplicated: numberSchema,
           offline: numberSchema,
           ...totals.shape,
@@ -109,6 +112,9 @@ export const TOPIC_ROUTES = {
       mirror: stringSchema
         .optional()
         .describe('The topic is read-only while this mirror copies it.'),
+      restorableForMs: numberSchema.describe(
+        'How long the topic could be restored after a deletion. 0: it would be erased at once.',
+      ),
       ...totals.shape,
       partitions: z.array(
         partition.extend({

@@ -11,6 +11,7 @@ import type {
 import type { MirrorAdmin } from '@relevo/mirrors/create-mirrors';
 import type { MqttServices } from '@relevo/mqtt/services/create-mqtt';
 import type { NodeConfig } from '@relevo/node/config/node-config';
+import type { MetadataFreshness } from '@relevo/node/lifecycle/metadata-freshness';
 import type { SingleJobService } from '@relevo/queues/names/job-calls';
 import type { NamedJobWriter } from '@relevo/queues/names/named-job-writer';
 import type { ScheduleService } from '@relevo/queues/schedules/schedules';
@@ -41,6 +42,7 @@ export interface HttpApiServerDeps
     SecurityServices,
     HttpConsumeServices {
   readonly config: NodeConfig;
+  readonly freshness: Pick<MetadataFreshness, 'staleForMs'>;
   readonly codecs: CompressionCodecs;
   readonly relay: ProduceConsumeProxy;
   readonly produces: Pick<ProduceRequestHandler, 'pool'>;

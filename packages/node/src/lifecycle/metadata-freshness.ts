@@ -156,6 +156,12 @@ export class MetadataFreshness {
     return isWallClockSettled(this.#clock) ? undefined : UNSETTLED;
   }
 
+  /** The age of the metadata of a node that is out of touch, in ms. Undefined if it is in touch, Infinity if it cannot tell. */
+  get staleForMs(): number | undefined {
+    if (this.isolationReason === undefined) return undefined;
+    return this.#lifecycle?.metadataAgeMs ?? Infinity;
+  }
+
   /**
    * Returns the broker's lease: its right to act as a leader, which lasts while its heartbeats are
    * confirmed. It does not count while the time is in doubt, because a leader stamps and checks records by it.

@@ -58,7 +58,7 @@ export class DeletedTopicService {
         topicId: id,
         partitions: partitions.length,
         deletedMs,
-        expiresMs: deletedMs + this.#periodMs,
+        expiresMs: deletedMs + this.periodMs,
         offlinePartitions: partitions.filter(({ leader }) => leader === NO_BROKER).length,
       }));
   }
@@ -110,7 +110,8 @@ export class DeletedTopicService {
     }
   }
 
-  get #periodMs(): number {
+  /** How long a deleted topic can be restored. 0: it is erased at once. */
+  get periodMs(): number {
     const { image, settings } = this.#deps;
     return deletedTopicRetentionMs(image(), settings.current);
   }
@@ -121,7 +122,7 @@ export class DeletedTopicService {
     );
     if (first !== undefined) return [first, ...others];
     const hint =
-      this.#periodMs > 0
+      this.periodMs > 0
         ? LIST_HINT
         : 'this cluster erases deleted topics at once (deleted.topic.retention.ms)';
     const message = `no deleted topic "${topic}"${topicId === '' ? '' : ' with this id'} is kept: ${hint}`;

@@ -5,6 +5,7 @@ import { Badge, Card, Page, Stats } from '../../components/layout.tsx';
 import { EmptyState, WhenLoaded, Notice } from '../../components/states.tsx';
 import { Table } from '../../components/table.tsx';
 import { formatCount, formatDuration, plural, formatTime } from '../../lib/format.ts';
+import { replicationOf } from '../../lib/replicas.ts';
 import { BrokerMap } from './live-map.tsx';
 import { TrafficCharts } from './traffic.tsx';
 
@@ -14,8 +15,12 @@ export function ClusterPage(): VNode {
   const cluster = useQuery('describeCluster', {}, 1_000);
   const placement = useQuery('listPartitions', {}, 1_000);
   const activity = useQuery('describeActivity', {}, 2_000);
+  const uneven = placement.data?.topics.filter(
+    ({ partitions }) => replicationOf(partitions).replicationFactorMax,
+  );
+  const health = cluster.data && <Health {...cluster.data} unevenTopics={uneven?.length} />;
   return (
-    <Page title="Cluster" query={cluster} status={cluster.data && <Health {...cluster.data} />}>
+    <Page title="Cluster" query={cluster} status={health}>
       <WhenLoaded query={cluster}>
         {(data) => (
           <>
@@ -76,7 +81,8 @@ function Health({
   underReplicated,
   brokers,
   ailing,
-}: Description): VNode {
+  unevenTopics,
+}: Description & { unevenTopics: number | undefined }): VNode | null {
   if (controllerId < 0) return <Badge tone="bad">No controller: last known state</Badge>;
   if (offline > 0) return <Badge tone="bad">{plural(offline, 'partition')} offline</Badge>;
   if (underMinIsr > 0)
@@ -91,8 +97,10 @@ function Health({
     return <Badge tone="warning">A clock is wrong</Badge>;
   if (!isDegraded && brokers.some(({ overloads = [] }) => overloads.length > 0))
     return <Badge tone="warning">Overloaded</Badge>;
-  return isDegraded ? (
-    <Badge tone="warning">Degraded, but available</Badge>
+  if (isDegraded) return <Badge tone="warning">Degraded, but available</Badge>;
+  if (unevenTopics === undefined) return null;
+  return unevenTopics > 0 ? (
+    <Badge tone="warning">Uneven replicas in {plural(unevenTopics, 'topic')}</Badge>
   ) : (
     <Badge tone="good">Healthy</Badge>
   );

@@ -54,6 +54,7 @@ export const LAG_TIME_COLUMN: Column<ReportedLag> = {
 export function groupStatusLabel(
   group: ReportedLag & { readonly state: string; readonly cause?: string | undefined },
 ): string {
+  if (group.unavailablePartitions) return 'partitions offline';
   if (group.stalls) return 'stalled';
   if (group.blockedPartitions) return 'blocked';
   if (group.cause !== undefined) return 'stalled';

@@ -87,7 +87,7 @@ export function ReplicaMovesView(): VNode {
                     'The balancer would start it again. Stop the rebalance or the decommission.'
                   }
                 >
-                  <StopMove {...row} />
+                  <StopMove topic={row.topic} partition={row.partition} to={row.to} />
                 </DialogButton>
               )),
             ]}
@@ -177,7 +177,15 @@ function StopRebalance(): VNode {
   );
 }
 
-function StopMove({ topic, partition }: { topic: string; partition: number }): VNode {
+function StopMove({
+  topic,
+  partition,
+  to,
+}: {
+  topic: string;
+  partition: number;
+  to: readonly number[];
+}): VNode {
   const run = (): Promise<string> =>
     callApi('movePartition', { topic, partition, replicas: [] }).then(
       () => 'Stopped the reassignment.',
@@ -185,7 +193,8 @@ function StopMove({ topic, partition }: { topic: string; partition: number }): V
   return (
     <Dialog title="Stop the reassignment" verb="Stop" run={run}>
       <p>
-        Partition {partition} of {topic} stays on the brokers that had it.
+        Partition {partition} of {topic} stays on the brokers that had it, and does not move to{' '}
+        {to.join(', ')}.
       </p>
     </Dialog>
   );

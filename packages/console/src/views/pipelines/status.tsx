@@ -40,8 +40,11 @@ export function usePipeline(id: string): ApiQueryState<PipelineStatus> {
     isKnown ? { topic, partitions: [0], from: `-${limit}`, limit, values: 'text' } : undefined,
   );
   const values = data?.records.map(({ value }) => String(value));
+  const status = values && pipelineStatus(id, values, described.data);
+  // A worker that waits for a partition without a leader still reports that it runs.
+  const isCutOff = status?.state === 'running' && described.data?.unavailablePartitions;
   return {
-    data: values && pipelineStatus(id, values, described.data),
+    data: isCutOff ? { ...status, state: 'stalled' } : status,
     answeredMs,
     error: error ?? (isQueryNotFound(described) ? undefined : described.error),
   };

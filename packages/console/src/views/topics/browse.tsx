@@ -6,6 +6,7 @@ import { UrlParamToggle, useSubmit } from '../../components/fields.tsx';
 import { RecordList } from '../../components/record-list.tsx';
 import { EmptyState, WhenLoaded } from '../../components/states.tsx';
 import { plural } from '../../lib/format.ts';
+import type { ListedPartitionReplicas } from '../../lib/replicas.ts';
 import { setUrlParams, useUrlQueryParams } from '../../lib/router.ts';
 import { LiveRecords } from './live.tsx';
 import { RecordRangeFields, recordRangeOf, recordRangeUrlParams } from './range.tsx';
@@ -13,18 +14,21 @@ import { ExportRecords, KeyFormat, SkippedRecordsNotice } from './record-tools.t
 import { SearchResults } from './search-results.tsx';
 
 const PAGE_RECORDS = 100;
+/** A list of up to this many records keeps itself current. A longer one holds still, so that it can be read. */
+const WATCHED_RECORDS_MAX = 20;
+const WATCH_EVERY_MS = 2_000;
 
 export function BrowseRecords({
   topic,
-  partitions: total,
+  partitions: all,
 }: {
   topic: string;
-  partitions: number;
+  partitions: readonly ListedPartitionReplicas[];
 }): VNode {
   const param = useUrlQueryParams();
   const { from, until, partitions } = recordRangeOf(param);
   const isLive = param('live') !== '';
-  const chosen = partitions?.length || total;
+  const chosen = partitions?.length || all.length;
   // At least two offsets per partition are read, because the last may be a transaction marker.
   const tail = Math.max(2, Math.ceil(PAGE_RECORDS / chosen));
   const input = { topic, partitions, values: 'text', decode: param('stored') === '' } as const;
@@ -58,6 +62,9 @@ export function BrowseRecords({
           <LiveRecords
             key={`${range} ${tail} ${input.decode}`}
             input={{ ...input, from: `-${tail}` }}
+            placement={all.filter(
+              ({ partition }) => !partitions?.length || partitions.includes(partition),
+            )}
           />
         )}
         {!isLive && !from && <Newest input={{ ...page, until }} />}
@@ -72,8 +79,15 @@ export function BrowseRecords({
 }
 
 function Newest({ input }: { input: HttpRouteInput<'readNewestRecords'> }): VNode {
+  const query = useQuery(
+    'readNewestRecords',
+    input,
+    WATCH_EVERY_MS,
+    ({ records, cursor }) =>
+      Boolean(input.cursor ?? cursor) || records.length > WATCHED_RECORDS_MAX,
+  );
   return (
-    <WhenLoaded query={useQuery('readNewestRecords', input, 0)}>
+    <WhenLoaded query={query}>
       {(page) => (
         <RecordPage {...page} topic={input.topic} order="newest first" more="Older records" />
       )}
@@ -82,8 +96,14 @@ function Newest({ input }: { input: HttpRouteInput<'readNewestRecords'> }): VNod
 }
 
 function Oldest({ input }: { input: HttpRouteInput<'readRecords'> }): VNode {
+  const query = useQuery(
+    'readRecords',
+    input,
+    WATCH_EVERY_MS,
+    ({ records, atEnd }) => !atEnd || records.length > WATCHED_RECORDS_MAX,
+  );
   return (
-    <WhenLoaded query={useQuery('readRecords', input, 0)}>
+    <WhenLoaded query={query}>
       {({ records, skipped = [], cursor, atEnd }) => (
         <RecordPage
           records={records}

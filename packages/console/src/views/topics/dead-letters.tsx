@@ -1,6 +1,6 @@
 import type { HttpRouteOutput } from '@relevo/http-api/api';
 import type { VNode } from 'preact';
-import { refreshQueries, useQuery } from '../../api/use-query.ts';
+import { useQuery } from '../../api/use-query.ts';
 import { Field, Select, useSubmit } from '../../components/fields.tsx';
 import { Card } from '../../components/layout.tsx';
 import { EmptyState, WhenLoaded, Notice } from '../../components/states.tsx';
@@ -60,9 +60,6 @@ export function DeadLetters({ topic, group }: { topic: string; group?: string })
           defaultValue={param('contains')}
         />
         <button>Filter</button>
-        <button type="button" onClick={refreshQueries}>
-          Refresh
-        </button>
       </form>
       <WhenLoaded query={query}>
         {({ notes, isComplete }) => (

@@ -1,16 +1,14 @@
 import type { HttpRouteOutput } from '@relevo/http-api/api';
 import type { VNode } from 'preact';
+import { useState } from 'preact/hooks';
 import { callApi } from '../../api/call.ts';
 import { clusterRight, topicRight } from '../../api/rights.ts';
 import { DialogButton, Dialog, type DialogOutcome } from '../../components/dialog.tsx';
 import { Field, NUMBERS_PATTERN, parseNumbers, type FormFields } from '../../components/fields.tsx';
+import { Notice } from '../../components/states.tsx';
 import { Table } from '../../components/table.tsx';
-import { formatBytes } from '../../lib/format.ts';
-import {
-  replicaRoleAndLagText,
-  replicaRoleOf,
-  type ListedPartitionReplicas,
-} from '../../lib/replicas.ts';
+import { formatBytes, plural } from '../../lib/format.ts';
+import { replicaRoleAndLagText, replicaRoleOf, replicationFactorOf } from '../../lib/replicas.ts';
 import { consoleUrlPathOf } from '../../lib/router.ts';
 import { ThrottleField, throttleBytesOf } from '../operations/moves.tsx';
 
@@ -25,7 +23,7 @@ export function Partitions({
       tools={
         <div class="actions">
           <DialogButton label="Add partitions" rights={[topicRight('alter', topic)]}>
-            <AddPartitions topic={topic} now={partitions.length} />
+            <AddPartitions key={topic} topic={topic} now={partitions.length} />
           </DialogButton>
         </div>
       }
@@ -53,7 +51,13 @@ export function Partitions({
         column.figure('Size', (row) => row.sizeBytes, formatBytes),
         column.buttons((row) => (
           <DialogButton label="Move" rights={[clusterRight('alter')]}>
-            <MovePartition topic={topic} {...row} />
+            <MovePartition
+              key={row.partition}
+              topic={topic}
+              partition={row.partition}
+              replicas={row.replicas}
+              factor={replicationFactorOf(row)}
+            />
           </DialogButton>
         )),
       ]}
@@ -91,7 +95,14 @@ function MovePartition({
   topic,
   partition,
   replicas,
-}: ListedPartitionReplicas & { topic: string }): VNode {
+  factor,
+}: {
+  topic: string;
+  partition: number;
+  replicas: readonly number[];
+  factor: number;
+}): VNode {
+  const [wanted, setWanted] = useState(factor);
   const run = async (fields: FormFields): Promise<string> => {
     if (parseNumbers(fields('replicas')).join() === replicas.join())
       throw new Error('It is on these brokers already. Change the list.');
@@ -104,7 +115,16 @@ function MovePartition({
     return 'The move has begun. Its progress is under Operations.';
   };
   return (
-    <Dialog title={`Move partition ${partition}`} verb="Move" confirm={topic} run={run}>
+    <Dialog
+      title={`Move partition ${partition}`}
+      verb="Move"
+      confirm={topic}
+      run={run}
+      onEdit={(fields) => setWanted(parseNumbers(fields('replicas')).length)}
+    >
+      <p>
+        It is now on {replicas.length === 1 ? 'broker' : 'brokers'} {replicas.join(', ')}.
+      </p>
       <Field
         label="Brokers"
         name="replicas"
@@ -113,6 +133,14 @@ function MovePartition({
         hint="The preferred leader first. All other brokers delete their copy, and the balancer leaves the partition where you put it."
         required
       />
+      {wanted > 0 && wanted < factor && (
+        <Notice tone="warning">
+          The partition will have {plural(wanted, 'replica')} instead of {factor}.{' '}
+          {wanted === 1
+            ? 'It is offline whenever that broker is down, and its records are lost with that disk.'
+            : 'It survives fewer failures.'}
+        </Notice>
+      )}
       <ThrottleField />
     </Dialog>
   );

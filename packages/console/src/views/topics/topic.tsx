@@ -7,8 +7,8 @@ import { DialogButton, Dialog } from '../../components/dialog.tsx';
 import { Page, Stats, Tabs } from '../../components/layout.tsx';
 import { SettingsTable } from '../../components/settings-table.tsx';
 import { WhenLoaded, RequireRight, Notice } from '../../components/states.tsx';
-import { formatCount } from '../../lib/format.ts';
-import { replicationFactorOf } from '../../lib/replicas.ts';
+import { formatCount, formatDuration, formatTime } from '../../lib/format.ts';
+import { replicationFactorOf, replicationOf, replicationText } from '../../lib/replicas.ts';
 import { navigate, consoleUrlPathOf } from '../../lib/router.ts';
 import { BrowseRecords } from './browse.tsx';
 import { TopicConsumersView } from './consumers.tsx';
@@ -21,7 +21,7 @@ import { WriteRecord } from './write-record.tsx';
 
 export function TopicPage({ name, tab }: { name: string; tab: string | undefined }): VNode {
   const query = useQuery('describeTopic', { topic: name });
-  const { partitions = [], internal = false, mirror } = query.data ?? {};
+  const { partitions = [], internal = false, mirror, topicId, restorableForMs } = query.data ?? {};
   const obstacle = internal && 'The brokers manage this topic.';
   const readOnly =
     mirror !== undefined && `This topic is read-only while mirror "${mirror}" copies it.`;
@@ -34,7 +34,7 @@ export function TopicPage({ name, tab }: { name: string; tab: string | undefined
         rights={[topicRight('delete', name)]}
         obstacle={obstacle || readOnly}
       >
-        <EmptyTopic topic={name} />
+        <EmptyTopic key={topicId} topic={name} />
       </DialogButton>
       <DialogButton
         label="Delete"
@@ -42,7 +42,7 @@ export function TopicPage({ name, tab }: { name: string; tab: string | undefined
         rights={[topicRight('delete', name), clusterRight('delete')]}
         obstacle={obstacle}
       >
-        <DeleteTopic topic={name} />
+        <DeleteTopic key={topicId} topic={name} restorableForMs={restorableForMs} />
       </DialogButton>
       <DialogButton
         label="Write a record"
@@ -56,6 +56,7 @@ export function TopicPage({ name, tab }: { name: string; tab: string | undefined
   );
   const health = (
     <TopicHealth
+      {...replicationOf(partitions)}
       offline={partitions.filter(({ leader }) => leader < 0).length}
       underReplicated={partitions.filter((one) => one.isr.length < replicationFactorOf(one)).length}
     />
@@ -83,7 +84,7 @@ export function TopicPage({ name, tab }: { name: string; tab: string | undefined
               tabs={{
                 Records: (
                   <RequireRight right={read}>
-                    <BrowseRecords topic={name} partitions={partitions.length} />
+                    <BrowseRecords topic={name} partitions={partitions} />
                   </RequireRight>
                 ),
                 Search: (
@@ -125,7 +126,7 @@ function Figures({ partitions, ...totals }: HttpRouteOutput<'describeTopic'>): V
         Records: topicRecordCountText(totals),
         Size: topicSizeText(totals),
         Partitions: formatCount(partitions.length),
-        Replicas: formatCount(partitions[0] && replicationFactorOf(partitions[0])),
+        Replicas: replicationText(replicationOf(partitions)),
       }}
     />
   );
@@ -147,7 +148,13 @@ function EmptyTopic({ topic }: { topic: string }): VNode {
   );
 }
 
-function DeleteTopic({ topic }: { topic: string }): VNode {
+function DeleteTopic({
+  topic,
+  restorableForMs = 0,
+}: {
+  topic: string;
+  restorableForMs: number | undefined;
+}): VNode {
   const run = async (): Promise<string> => {
     await callApi('deleteTopic', { topic });
     navigate('/topics');
@@ -155,10 +162,18 @@ function DeleteTopic({ topic }: { topic: string }): VNode {
   };
   return (
     <Dialog title="Delete the topic" verb="Delete" confirm={topic} run={run}>
-      <p>
-        Clients lose it with all its records at once. It can be restored only if the cluster keeps
-        deleted topics (deleted.topic.retention.ms).
-      </p>
+      <p>Clients lose it with all its records at once.</p>
+      {restorableForMs > 0 ? (
+        <p>
+          It can be restored for {formatDuration(restorableForMs)}, until{' '}
+          {formatTime(Date.now() + restorableForMs)}, under "Topics". It is erased earlier if disks
+          run short, or if many more topics are deleted.
+        </p>
+      ) : (
+        <Notice tone="warning">
+          This cannot be undone: the cluster keeps no deleted topics (deleted.topic.retention.ms).
+        </Notice>
+      )}
     </Dialog>
   );
 }

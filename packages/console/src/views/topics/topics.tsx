@@ -1,3 +1,4 @@
+import type { TopicReplication } from '@relevo/domain/topic-replication';
 import type { TopicTotals } from '@relevo/http-api/routes/topics';
 import type { VNode } from 'preact';
 import { callApi } from '../../api/call.ts';
@@ -15,6 +16,7 @@ import { Badge, Page } from '../../components/layout.tsx';
 import { EmptyState, WhenLoaded } from '../../components/states.tsx';
 import { Table } from '../../components/table.tsx';
 import { formatBytes, formatCount, UNKNOWN_VALUE_TEXT } from '../../lib/format.ts';
+import { replicationText } from '../../lib/replicas.ts';
 import { navigate, consoleUrlPathOf, useUrlQueryParams } from '../../lib/router.ts';
 import { settingValueForApi, humanReadableSettingSuffix } from '../../lib/setting-values.ts';
 import { DeletedTopics } from './deleted-topics.tsx';
@@ -45,11 +47,14 @@ export function Topics(): VNode {
               column.link('Topic', (row) => row.name),
               column.text(
                 'Health',
-                (row) => row.offline + row.underReplicated,
+                (row) => row.offline + row.underReplicated + (row.replicationFactorMax ? 1 : 0),
                 (row) => <TopicHealth {...row} />,
               ),
               column.figure('Partitions', (row) => row.partitions),
-              column.figure('Replicas', (row) => row.replicationFactor),
+              {
+                ...column.figure('Replicas', (row) => row.replicationFactor),
+                cell: replicationText,
+              },
               { ...column.figure('Records', (row) => row.records), cell: topicRecordCountText },
               { ...column.figure('Size', (row) => row.sizeBytes), cell: topicSizeText },
             ]}
@@ -76,13 +81,15 @@ export const topicSizeText = ({ sizeBytes, uncountedPartitions }: TopicTotals): 
 export function TopicHealth({
   offline,
   underReplicated,
-}: {
+  replicationFactorMax,
+}: TopicReplication & {
   offline: number;
   underReplicated: number;
 }): VNode {
   if (offline > 0) return <Badge tone="bad">{formatCount(offline)} offline</Badge>;
   if (underReplicated > 0)
     return <Badge tone="warning">{formatCount(underReplicated)} under-replicated</Badge>;
+  if (replicationFactorMax) return <Badge tone="warning">uneven replicas</Badge>;
   return <Badge tone="good">in sync</Badge>;
 }
 

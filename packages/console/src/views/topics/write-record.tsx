@@ -62,6 +62,7 @@ export function WriteRecord({ topic }: { topic: string }): VNode {
       title={`Write to ${topic}`}
       verb="Write"
       run={run}
+      isIndependent
       onEdit={() => setIdempotencyKey(randomKey())}
     >
       <Field label="Key" name="key" placeholder="None" />

@@ -6,7 +6,7 @@ import { DialogButton, Dialog } from '../../components/dialog.tsx';
 import { Page, StateBadge } from '../../components/layout.tsx';
 import { EmptyState, WhenLoaded, MissingBrokers } from '../../components/states.tsx';
 import { Table } from '../../components/table.tsx';
-import { formatDuration } from '../../lib/format.ts';
+import { formatDuration, formatTime } from '../../lib/format.ts';
 
 export function Transactions(): VNode {
   return (
@@ -38,14 +38,14 @@ export function Transactions(): VNode {
                 ),
                 column.figure('Open for', (row) => row.openMs, formatDuration),
                 column.figure('Timeout', (row) => row.timeoutMs, formatDuration),
-                column.buttons(({ transactionalId: name, state }) => (
+                column.buttons(({ transactionalId: name, state, startedMs }) => (
                   <DialogButton
                     label="Abort"
                     kind="danger"
                     rights={[{ action: 'write', type: 'transactionalId', name }]}
                     obstacle={state !== 'Ongoing' && 'It is ending already.'}
                   >
-                    <Abort transactionalId={name} />
+                    <Abort transactionalId={name} startedMs={startedMs} />
                   </DialogButton>
                 )),
               ]}
@@ -64,7 +64,13 @@ export function Transactions(): VNode {
   );
 }
 
-function Abort({ transactionalId }: { transactionalId: string }): VNode {
+function Abort({
+  transactionalId,
+  startedMs,
+}: {
+  transactionalId: string;
+  startedMs: number;
+}): VNode {
   const run = async (): Promise<string> => {
     await callApi('abortTransaction', { transactionalId });
     return `Aborted the transaction of ${transactionalId}.`;
@@ -72,8 +78,8 @@ function Abort({ transactionalId }: { transactionalId: string }): VNode {
   return (
     <Dialog title="Abort the transaction" verb="Abort" confirm={transactionalId} run={run}>
       <p>
-        This discards the records and offsets of the transaction that the id has open when you
-        confirm. Its producer gets an error, and blocked consumers continue.
+        This discards the records and offsets of the transaction that began at{' '}
+        {formatTime(startedMs)}. Its producer gets an error, and blocked consumers continue.
       </p>
     </Dialog>
   );

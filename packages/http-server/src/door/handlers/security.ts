@@ -29,6 +29,7 @@ export function securityHttpRouteHandlers(
         version: VERSION,
         broker: config['node.id'],
         brokers: brokerUrls(deps),
+        stale: stalenessOf(deps),
         commandOptions: commandOptionsFor(deps, userNameOfPrincipal(caller.principal)),
       },
     }),
@@ -67,6 +68,13 @@ export function securityHttpRouteHandlers(
         securityAdmin.deletionOf([user], state),
       ),
   };
+}
+
+function stalenessOf({
+  freshness: { staleForMs },
+}: HttpApiServerDeps): { ageMs?: number } | undefined {
+  if (staleForMs === undefined) return undefined;
+  return Number.isFinite(staleForMs) ? { ageMs: Math.round(staleForMs) } : {};
 }
 
 /** The connection options of the command line for this broker. They hold no secret. */

@@ -4,9 +4,10 @@ import {
   addingReplicasOf,
   removingReplicasOf,
   replicationFactorOf,
+  targetReplicasOf,
 } from '@relevo/controller/moves/moves';
-import { replicationFactorOfTopic } from '@relevo/controller/topics/topic-commands';
 import { existingTopicRefusal } from '@relevo/domain/existing-topic';
+import { topicReplicationOf } from '@relevo/domain/topic-replication';
 import type { HttpRouteOutput } from '@relevo/http-api/api';
 import type { TOPIC_ROUTES, TopicTotals } from '@relevo/http-api/routes/topics';
 import { topicSettingDescriptionOf } from '@relevo/controller/settings/topic-config';
@@ -69,6 +70,7 @@ export function topicHandlers({
         topicId: topic.id,
         internal: topic.internal,
         mirror: overview.mirrorOf(topic),
+        restorableForMs: undo.periodMs,
         partitions,
         settings,
         ...totalsOf(topic, logs),
@@ -132,7 +134,7 @@ function summaryOf(
     name,
     internal,
     partitions: partitions.length,
-    replicationFactor: replicationFactorOfTopic(topic),
+    ...topicReplicationOf(partitions.map((one) => targetReplicasOf(one).length)),
     underReplicated: partitions.filter((one) => one.isr.length < replicationFactorOf(one)).length,
     offline: partitions.filter(({ leader }) => leader < 0).length,
     ...totalsOf(topic, logs),
