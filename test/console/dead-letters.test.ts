@@ -38,7 +38,7 @@ test('dead letters are counted, shown with their data, and retried or discarded 
   const worker = site.relevo.queue({ group: 'caller', topics: ['hooks'] });
   const running = worker.run(() => undefined);
   await page.goto('/queues');
-  await page.getByRole('row', { name: 'caller stable 1 11 dead letters' }).waitFor();
+  await page.getByRole('row', { name: 'caller stable 0 1 11 dead letters' }).waitFor();
   expect(await page.locator('main .good').count()).toBe(0);
   await worker.close();
   await running;
@@ -88,6 +88,6 @@ test('a failed job is listed with its data, and retried without a dead-letter to
   await row.getByRole('button', { name: 'Retry' }).click();
   await page.getByRole('dialog').getByRole('button', { name: 'Retry' }).click();
   await see(page, 'It runs again at offset 1.');
-  await see(page, 'No failed jobs here');
+  await see(page, 'No failed jobs');
   expect(errors).toEqual([]);
 });

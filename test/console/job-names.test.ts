@@ -17,20 +17,20 @@ test('a job is found by its name, followed, and cancelled', async () => {
   }
 
   const { page, errors } = await openPage(browser, { baseURL: site.url() });
-  await page.goto('/queues/mailer/by-name');
+  await page.goto('/queues/mailer');
   await page.getByLabel('Name (jobId)').fill(name.jobId);
   await press(page, 'Find');
   await see(page, 'no address');
   expect(await barriersIn(page)).toEqual([]);
   await page.getByRole('button', { name: 'Retry' }).click();
   await page.getByRole('dialog').getByRole('button', { name: 'Retry' }).click();
-  await page.getByRole('row', { name: /0 1 waiting/ }).waitFor();
-  await page.getByRole('button', { name: 'Cancel the job' }).click();
+  await page.getByRole('row', { name: /trials-0 at 1 .*waiting/ }).waitFor();
+  await press(page, 'Cancel');
   await page.getByRole('dialog').getByRole('button', { name: 'Cancel the job' }).click();
   await see(page, 'It is cancelled, and will not run.');
   expect(await relevo.producer().send(name)).toMatchObject({ isRepeat: false });
   expect(errors).toEqual([]);
 
-  await page.goto('/queues/mailer/by-name?name=ben');
+  await page.goto('/queues/mailer?name=ben');
   await see(page, 'No job has this name');
 });

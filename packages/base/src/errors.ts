@@ -687,3 +687,9 @@ export function errorMessageOf(thrown: unknown): string {
     return Object.prototype.toString.call(thrown);
   }
 }
+
+/** For `catch`: turns an `ApiError` into undefined, and throws anything else again. */
+export function ignoreApiError(error: unknown): undefined {
+  if (!(error instanceof ApiError)) throw error;
+  return undefined;
+}

@@ -68,6 +68,13 @@ describe('queue', () => {
       expect(await json(['queue', 'describe', 'sender'])).toMatchObject([
         { partitions: [{ stall: { cause: 'postponed', offset: 0, key } }] },
       ]);
+      expect(await ok(['queue', 'list'])).toMatch(/sender +stalled +9,?100 +1/);
+      await ok(['queue', 'pause', 'sender']);
+      expect(await json(['queue', 'list'])).toMatchObject([
+        { group: 'sender', state: 'Stable', status: 'paused', backlog: { unfinished: 9_100 } },
+      ]);
+      await ok(['queue', 'resume', 'sender']);
+      await shows(['queue', 'lag'], /sender .* stalled/);
       for (const more of [[], ['--why']])
         await shows(
           ['group', 'describe', 'early', ...more],

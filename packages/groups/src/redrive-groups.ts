@@ -3,7 +3,7 @@
  * whose dead letters it counts. Without it, settled letters would be sent again. So it is not
  * listed, nobody can delete or reset it, and it goes with its owner.
  */
-import { ApiError } from '@relevo/base/errors';
+import { ApiError, ignoreApiError } from '@relevo/base/errors';
 import { redriveTransactionalAndGroupId } from '@relevo/client-core/work/redrive-id';
 import type { GroupDescription, GroupSummary } from '@relevo/coordination/groups/group-calls';
 import { REDRIVE_SUFFIX, isRedrivePosition } from '@relevo/domain/redrive-position';
@@ -74,8 +74,4 @@ function positionsIn(
 function isOnlyPosition(found: GroupDescription | undefined): boolean {
   const count = positionsIn(found).flatMap(({ partitions }) => partitions).length;
   return found?.type === 'offsets' && count > 0 && count === found.partitions.length;
-}
-
-function ignoreApiError(error: unknown): void {
-  if (!(error instanceof ApiError)) throw error;
 }

@@ -235,7 +235,9 @@ function buildServices(wiring: Wiring): Services {
   });
   const stateless = buildStateless(wiring, { schemas, records, relay, queues });
   const mqtt = buildMqtt(wiring, { records, relay });
+  const names = buildJobNames(wiring, { relay, shares, queues });
   const inspection = buildInspection(wiring, {
+    names,
     records,
     relay,
     coordinators,
@@ -258,7 +260,7 @@ function buildServices(wiring: Wiring): Services {
     stateless,
     mqtt,
     inspection,
-    names: buildJobNames(wiring, { relay, shares, queues }),
+    names,
     schedules: buildSchedules(wiring, { records, relay }),
   };
 }
@@ -563,6 +565,7 @@ function buildInspection(
     | 'transactions'
     | 'shares'
     | 'queues'
+    | 'names'
     | 'groups'
     | 'stateless'
   >,
@@ -601,6 +604,7 @@ function buildInspection(
     lagHistory,
     shares,
     queues,
+    jobCalls: built.names.jobCalls,
     transactions,
     transactionAdmin,
   });

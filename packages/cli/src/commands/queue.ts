@@ -4,12 +4,12 @@ import { Command, Option } from 'commander';
 import { RelevoError, type Admin, type JobName, type JobReceipt } from '@relevo/client';
 import { LISTABLE_JOB_STATES } from '@relevo/domain/queue-headers';
 import type { ListableJobState } from '@relevo/domain/queue-headers';
+import { summarizeQueue } from '@relevo/domain/queue-summary';
 import { stringifyWithRawJson } from '@relevo/http-api/json-text';
 import { commandAction, integerOptionParser, withClusterConnectionOptions } from '../context.ts';
 import type { CommandContext, ProcessHost } from '../context.ts';
 import { EXIT_CODES, usageError } from '../exit-codes.ts';
 import type { ExitCode } from '../exit-codes.ts';
-import { groupStateText } from '../group/group-view.ts';
 import {
   describeEachGroupOrQueue,
   printOverviewOnceOrWatch,
@@ -40,6 +40,7 @@ import {
   queueLagOf,
   queueJson,
   queueLagTable,
+  queueListTable,
   queueText,
   queueSettingsTable,
 } from '../queue/queue-view.ts';
@@ -57,6 +58,12 @@ import { ignoreErrorCode } from '../streams/application.ts';
 import { formatCountWithNoun } from '../units.ts';
 
 const DAY_MS = 86_400_000;
+/** The errors for a listed queue that the user may not describe, or that has just been deleted. */
+const NOT_DESCRIBABLE = [
+  'GROUP_AUTHORIZATION_FAILED',
+  'TOPIC_AUTHORIZATION_FAILED',
+  'GROUP_ID_NOT_FOUND',
+];
 
 export function queueCommand(host: ProcessHost): Command {
   const queue = new Command('queue').description(
@@ -81,7 +88,9 @@ export function queueCommand(host: ProcessHost): Command {
     )
     .addOption(settingOption())
     .action(commandAction(host, create));
-  add('list', 'list the queues').action(commandAction(host, listQueues));
+  add('list', 'list the queues, with their status and backlog').action(
+    commandAction(host, listQueues),
+  );
   add('describe <queue...>', 'show workers, partitions and settings').action(
     commandAction(host, describeQueues),
   );
@@ -184,17 +193,24 @@ async function create(
 }
 
 async function listQueues({ connect, out }: CommandContext): Promise<void> {
-  const { groups, missingBrokers } = await (await connect()).admin.queues.list();
+  const { queues } = (await connect()).admin;
+  const { groups, missingBrokers } = await queues.list();
   const gaps = missingBrokerAnswers(missingBrokers);
-  const rows = groups.map(({ group, state, members }) => [
-    group,
-    groupStateText(state, out.style),
-    members,
-  ]);
-  out.result(groups, () =>
-    groups.length === 0
+  const described = await describeEachGroupOrQueue(
+    groups.map(({ group }) => group),
+    (group) =>
+      queues.describe(group).catch((error: unknown) => {
+        if (!(error instanceof RelevoError)) throw error;
+        if (!NOT_DESCRIBABLE.includes(error.code)) gaps.push(error.message);
+        return undefined;
+      }),
+  );
+  gaps.push(...missingQueueAndMqttLagAnswers(described.flatMap((one) => one?.partitions ?? [])));
+  const listed = groups.map((one, index) => ({ ...one, ...summarizeQueue(described[index]) }));
+  out.result(listed, (shown) =>
+    shown.length === 0
       ? emptyOrIncompleteListText('no queues yet; workers create them', gaps)
-      : formatTable(['queue', 'state', 'workers'], rows, out.style),
+      : queueListTable(shown, out.style),
   );
   checkNoAnswerMissing(gaps);
 }

@@ -6,6 +6,7 @@ import type {
   JobStatus,
   PeekedJob,
 } from '@relevo/client';
+import { summarizeQueue, type QueueSummary } from '@relevo/domain/queue-summary';
 import { recordKeyDisplayText } from '../group/group-view.ts';
 import {
   recordKeyJson,
@@ -26,6 +27,7 @@ const CELL_LENGTH_MAX = 60;
 
 export interface QueueLag {
   readonly group: string;
+  readonly status: QueueSummary['status'];
   readonly isPaused: boolean;
   readonly workers: number;
   /** The number of unfinished jobs, or null if a partition's leader did not answer. */
@@ -35,37 +37,45 @@ export interface QueueLag {
   readonly deadLetters: DeadLetterCount | null;
 }
 
-export function queueLagOf({
-  group,
-  isPaused,
-  workers,
-  partitions,
-  deadLetters,
-}: QueueWithDeadLetterCount): QueueLag {
-  const sum = (field: 'lag' | 'held' | 'delayed'): number =>
-    partitions.reduce((total, partition) => total + (partition[field] ?? 0), 0);
-  const lag = partitions.some((partition) => partition.lag === undefined) ? null : sum('lag');
-  return {
-    group,
-    isPaused,
-    workers: workers.length,
-    lag,
-    held: sum('held'),
-    delayed: sum('delayed'),
-    deadLetters,
-  };
+export function queueLagOf(queue: QueueWithDeadLetterCount): QueueLag {
+  const { group, isPaused, workers, deadLetters } = queue;
+  const { status, backlog } = summarizeQueue(queue);
+  const { held = 0, delayed = 0 } = backlog ?? {};
+  const lag = backlog?.isComplete ? backlog.unfinished : null;
+  return { group, status, isPaused, workers: workers.length, lag, held, delayed, deadLetters };
+}
+
+export const queueListTable = (
+  queues: readonly (QueueSummary & { group: string; members: number })[],
+  style: TerminalStyle,
+): string =>
+  formatTable(
+    ['queue', 'status', 'unfinished', 'workers'],
+    queues.map(({ group, status, backlog, members }) => [
+      group,
+      statusWarning(status, style) || status,
+      backlog?.isComplete === false ? `at least ${backlog.unfinished}` : backlog?.unfinished,
+      members,
+    ]),
+    style,
+  );
+
+/** Colours a status that needs attention. It is empty for the others. */
+function statusWarning(status: QueueSummary['status'], style: TerminalStyle): string {
+  if (status === 'stable' || status === 'no-workers') return '';
+  return status === 'paused' ? style.yellow(status) : style.red(status);
 }
 
 export const queueLagTable = (lags: readonly QueueLag[], style: TerminalStyle): string =>
   formatTable(
     ['queue', 'workers', 'unfinished', 'held', 'delayed', ''],
-    lags.map(({ group, workers, lag, held, delayed, isPaused, deadLetters }) => [
+    lags.map(({ group, workers, lag, held, delayed, status, deadLetters }) => [
       group,
       workers,
       lag ?? undefined,
       held,
       delayed,
-      [isPaused ? 'paused' : '', deadLetterCountText(deadLetters, style)]
+      [statusWarning(status, style), deadLetterCountText(deadLetters, style)]
         .filter(Boolean)
         .join(', '),
     ]),
@@ -73,9 +83,10 @@ export const queueLagTable = (lags: readonly QueueLag[], style: TerminalStyle): 
   );
 
 export function queueText(queue: QueueWithDeadLetterCount, style: TerminalStyle): string {
-  const { group, isPaused, workers, partitions, settings } = queue;
+  const { group, workers, partitions, settings } = queue;
+  const status = statusWarning(summarizeQueue(queue).status, style);
   const parts = [
-    `queue ${style.bold(group)}: ${formatCountWithNoun(workers.length, 'worker')}${isPaused ? ', paused' : ''}`,
+    `queue ${style.bold(group)}: ${formatCountWithNoun(workers.length, 'worker')}${status && `, ${status}`}`,
   ];
   const dead = deadLetterCountText(queue.deadLetters, style);
   if (dead !== '') parts.push(dead);
@@ -135,6 +146,7 @@ function stallLines(
 
 export const queueJson = (queue: QueueWithDeadLetterCount): object => ({
   ...queue,
+  ...summarizeQueue(queue),
   partitions: queue.partitions.map(({ stall, ...partition }) => ({
     ...partition,
     ...(stall !== undefined && { stall: { ...stall, ...recordKeyJson(stall.key) } }),

@@ -129,9 +129,9 @@ export class QueuesAdmin {
     const topic = values.get('errors.deadletterqueue.topic.name');
     return {
       group,
-      isPaused: values.get(PAUSED) === 'true',
       deadLetterTopic: topic === '' ? undefined : topic,
       ...answer,
+      isPaused: answer.isPaused || values.get(PAUSED) === 'true',
       partitions: answer.partitions.map(({ stall, ...partition }) => ({
         ...partition,
         ...(stall && { stall: { ...stall, key: stall.key && bufferOf(stall.key) } }),

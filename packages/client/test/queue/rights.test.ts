@@ -34,9 +34,10 @@ test(
     const [receipt] = await scene.write(1);
     const { queue, next } = await scene.worker('a');
     await (await next()).accept('secret');
+    await queues.pause('crew');
     refused.add('write topic failed').add('read topic jobs').add('describeConfigs group crew');
-    const { partitions, settings } = await queues.describe('crew');
-    expect([partitions.length, Object.keys(settings).length]).toEqual([2, 0]);
+    const { partitions, settings, isPaused } = await queues.describe('crew');
+    expect([partitions.length, Object.keys(settings).length, isPaused]).toEqual([2, 0, true]);
     const calls = [
       () => queues.alter({ group: 'crew', set: DEAD_LETTERS }),
       () => queues.job('crew', defined(receipt, 'a job was written')),

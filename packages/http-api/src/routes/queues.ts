@@ -3,6 +3,7 @@ import {
   JOB_RESULT_BYTES_MAX,
   LISTABLE_OR_DELETED_STATES,
 } from '@relevo/domain/queue-headers';
+import { QUEUE_STATUSES } from '@relevo/domain/queue-summary';
 import { z } from 'zod';
 import {
   booleanSchema,
@@ -64,11 +65,27 @@ const deadLetters = z
   })
   .optional()
   .describe('Missing: the queue has no dead-letter topic.');
+const summary = {
+  state: stringSchema.describe("The share group's state. It only says whether there are workers."),
+  status: z.enum(QUEUE_STATUSES).describe('How the queue is doing.'),
+  backlog: z
+    .object({
+      unfinished: numberSchema.describe('Waiting, held and delayed jobs.'),
+      waiting: numberSchema,
+      held: numberSchema,
+      delayed: numberSchema,
+      isComplete: booleanSchema.describe('False: a leader did not answer, so there may be more.'),
+    })
+    .optional()
+    .describe('Of all partitions that you may see. Missing: the status is `unknown`.'),
+  deadLetters,
+};
 const preview = apiRecordSchema
   .pick({ timestamp: true, key: true, keyEncoding: true, valueEncoding: true })
   .extend({
     value: stringSchema.nullable(),
     isCut: booleanSchema,
+    jobId: stringSchema.optional(),
     ...SCHEMA_DECODING_RESPONSE_FIELDS,
   })
   .optional()
@@ -183,9 +200,7 @@ export const QUEUE_ROUTES = {
     summary: 'The queues that you may see',
     input: z.strictObject({}),
     output: z.object({
-      queues: z.array(
-        z.object({ queue: stringSchema, state: stringSchema, workers: numberSchema, deadLetters }),
-      ),
+      queues: z.array(z.object({ queue: stringSchema, ...summary, workers: numberSchema })),
       missingBrokers: unansweredBrokersSchema,
     }),
   },
@@ -206,8 +221,10 @@ export const QUEUE_ROUTES = {
     summary: 'Workers, jobs by state, and settings of a queue',
     input: z.strictObject({ queue: resourceNameSchema }),
     output: z.object({
-      state: stringSchema,
-      deadLetters,
+      ...summary,
+      failed: numberSchema
+        .optional()
+        .describe('Failed and deleted jobs in the topics that you may read. Missing: not known.'),
       workers: z.array(
         z.object({
           memberId: stringSchema,
@@ -254,20 +271,33 @@ export const QUEUE_ROUTES = {
     method: 'GET',
     path: '/v1/queues/{queue}/jobs',
     summary:
-      'The first unfinished jobs of a partition, or the first in one state. Nothing is locked',
+      'The first unfinished jobs, the first in one state, or those with a name. Nothing is locked',
     input: z.strictObject({
       queue: resourceNameSchema,
-      topic: resourceNameSchema,
-      partition: nonNegativeInt32Schema,
+      topic: resourceNameSchema.optional().describe('Default: all topics of the queue.'),
+      partition: nonNegativeInt32Schema.optional().describe('Default: all. They share the limit.'),
+      jobId: jobIdSchema
+        .optional()
+        .describe('Only the job with this name, from each topic that has one.'),
       limit: z.int().min(1).max(1_000).default(100),
       state: z.enum(LISTABLE_OR_DELETED_STATES).optional(),
-      fromOffset: recordOffsetSchema.optional().describe('The lowest offset to list.'),
+      fromOffset: recordOffsetSchema
+        .optional()
+        .describe('The lowest offset to list. It needs `partition`.'),
       preview: defaultFalseFlagSchema.describe(
-        'Add the first 256 characters of each key and value.',
+        "Add each job's name, and the first 256 characters of its key and value.",
       ),
       decode: decodeFlagSchema,
     }),
-    output: z.object({ jobs: z.array(jobStatusSchema.extend({ preview })) }),
+    output: z.object({
+      jobs: z.array(
+        jobStatusSchema.extend({ topic: stringSchema, partition: numberSchema, preview }),
+      ),
+      gaps: z
+        .array(stringSchema)
+        .optional()
+        .describe('The topics and partitions that could not be read, and why.'),
+    }),
   },
   alterQueueSettings: {
     method: 'PATCH',

@@ -15,6 +15,7 @@ import { NewestFirstRecordPager } from './newest-first-record-pager.ts';
 import type { NewestFirstRecordPagerDeps } from './newest-first-record-pager.ts';
 import { BrokerStatsCollector } from './broker-stats-collector.ts';
 import type { BrokerStatsCollectorDeps } from './broker-stats-collector.ts';
+import { QueueInspector, type QueueInspectorDeps } from './queue-inspector.ts';
 import { RedriveService } from './redrives.ts';
 import type { RedriveServiceDeps } from './redrives.ts';
 import { ThrottledPartitionScanner } from './throttled-partition-scanner.ts';
@@ -33,6 +34,7 @@ export interface InspectionServices {
   readonly scanner: ThrottledPartitionScanner;
   readonly redrives: RedriveService;
   readonly jobRetries: JobRetries;
+  readonly queueInspector: QueueInspector;
   readonly fates: RecordOutcomeTracer;
   readonly groupChanges: GroupResetAndDeleteService;
   readonly topicConsumers: TopicConsumerFinder;
@@ -44,6 +46,7 @@ type Deps = ClusterActivityDeps &
   JobRetriesDeps &
   NewestFirstRecordPagerDeps &
   BrokerStatsCollectorDeps &
+  QueueInspectorDeps &
   RedriveServiceDeps &
   ThrottledPartitionScannerDeps &
   RecordSearchDeps &
@@ -71,6 +74,7 @@ export function createInspectionServices(
     redrives,
     groupChanges: new GroupResetAndDeleteService(deps),
     jobRetries: new JobRetries({ ...deps, redrives }),
+    queueInspector: new QueueInspector(deps),
     fates: new RecordOutcomeTracer({ ...deps, deadLetters }),
   };
 }

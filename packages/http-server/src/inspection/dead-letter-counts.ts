@@ -10,6 +10,7 @@ import type { ConsumedRecord } from '@relevo/node/peers/calls/records';
 import { deadLetterTopicOfSettings } from '@relevo/queues/services/queue-checks';
 import type { TopicLookupDeps } from '@relevo/services/core/access';
 import type { Caller } from '@relevo/services/core/caller';
+import { forEachWithin } from './for-each-within.ts';
 import { redriveBacklogs, hiddenDeadLettersWarning } from './redrive-positions.ts';
 import type { RedriveBacklog, RedrivePositionsDeps } from './redrive-positions.ts';
 import type { ThrottledPartitionScanner } from './throttled-partition-scanner.ts';
@@ -90,17 +91,10 @@ export class DeadLetterCounts {
       }
     }
     const untilMs = clock.monotonicMs() + SCAN_MS;
-    const next = pending.values();
-    const work = async (): Promise<void> => {
-      for (const [queue, topic] of next)
-        if (clock.monotonicMs() < untilMs)
-          counts.set(queue, await this.#count(queue, topic, untilMs));
-    };
-    await new Promise<unknown>((resolve, reject) => {
-      const timer = timers.after(ANSWER_MS, () => resolve(undefined));
-      Promise.all(Array.from({ length: CONCURRENCY }, work))
-        .finally(() => timer.cancel())
-        .then(resolve, reject);
+    const limits = { timers, ms: ANSWER_MS, concurrency: CONCURRENCY };
+    await forEachWithin(pending, limits, async ([queue, topic]) => {
+      if (clock.monotonicMs() < untilMs)
+        counts.set(queue, await this.#count(queue, topic, untilMs));
     });
     return counts;
   }

@@ -5,7 +5,7 @@
  */
 import { defined } from '@relevo/base/assert';
 import { utf8Encode } from '@relevo/base/bytes';
-import { ApiError } from '@relevo/base/errors';
+import { ApiError, ignoreApiError } from '@relevo/base/errors';
 import type { LiveTopic } from '@relevo/controller/image';
 import { checkTopicStateAllows } from '@relevo/controller/topics/topic-state';
 import { checkGroupId } from '@relevo/coordination/groups/heartbeat-checks';
@@ -20,7 +20,6 @@ import type {
   DeduplicatedSend,
 } from '@relevo/services/relay/record-ids';
 import type { ProducedRecordReceipt } from '@relevo/services/relay/records';
-import { ignoreApiError } from '../shares/share-admin.ts';
 import {
   latestWrittenJob,
   jobNameRevision,

@@ -3,7 +3,7 @@
  * coordinator for members and the share coordinator for offsets. Failures are reported as
  * ApiErrors.
  */
-import { ApiError } from '@relevo/base/errors';
+import { ApiError, ignoreApiError } from '@relevo/base/errors';
 import { partitionName } from '@relevo/base/ids';
 import type { Uuid } from '@relevo/base/ids';
 import type { JobCopyOffsetLink } from '@relevo/client-core/work/job-copy';
@@ -41,7 +41,6 @@ import type {
   CurrentSettingValues,
   ResolvedSettingChange,
 } from '@relevo/services/core/setting-changes';
-import { ignoreApiError } from '../shares/share-admin.ts';
 import { supportsJobControl, jobControlUnsupportedError } from '../shares/jobs-level.ts';
 import type { SharePartitionStartOffset } from '../shares/share-io.ts';
 import { withoutStrayQueues } from '../shares/stray-queues.ts';
@@ -95,6 +94,7 @@ interface QueueSetting extends DescribedGroupSetting {
 }
 
 export interface QueueDescription extends ShareGroupDescription {
+  readonly isPaused: boolean;
   readonly settings: readonly QueueSetting[];
   readonly partitions: readonly QueuePartition[];
 }
@@ -229,6 +229,7 @@ export class QueueAdmin {
     const partitions = await this.#visibleOffsets(caller, group);
     return {
       ...description,
+      isPaused: this.#settings.of(group).paused,
       members: description.members.map((one) =>
         healthReportWithoutForbiddenTopics(one, (topic) => this.#mayDescribe(caller, topic)),
       ),

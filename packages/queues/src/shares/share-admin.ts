@@ -2,7 +2,7 @@
  * Queries and changes of a share group's state that work on any broker. They go to the group's
  * coordinator and to the leaders of its partitions.
  */
-import { ApiError } from '@relevo/base/errors';
+import { ApiError, ignoreApiError } from '@relevo/base/errors';
 import type { BrokerId } from '@relevo/base/ids';
 import type { RpcRoute } from '@relevo/base/ports';
 import { SHARE_PARTITIONS_PER_CALL_MAX } from '@relevo/coordination/shares/share-calls';
@@ -343,9 +343,4 @@ function checkOffset(offset: number): void {
 
 function throwIfRefused(refusal: Refusal | undefined): void {
   if (refusal !== undefined) throw new ApiError(refusal.code, refusal.message);
-}
-
-export function ignoreApiError(error: unknown): undefined {
-  if (!(error instanceof ApiError)) throw error;
-  return undefined;
 }

@@ -8,9 +8,9 @@
  * - No worker has ever joined it. Its coordinator must say so; if that does not answer, the queue counts.
  * - Its topic has not come from a mirror or a backup, where its workers may have been.
  */
+import { ignoreApiError } from '@relevo/base/errors';
 import type { ClusterImage } from '@relevo/controller/image';
 import type { GroupCoordinatorAccess } from '@relevo/node/coordinators/group-host';
-import { ignoreApiError } from './share-admin.ts';
 
 const STRAY_SETTINGS = [
   ['share.auto.offset.reset', 'earliest'],

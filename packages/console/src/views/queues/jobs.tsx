@@ -1,4 +1,5 @@
-import { LISTABLE_OR_DELETED_STATES } from '@relevo/domain/queue-headers';
+import { partitionName } from '@relevo/base/ids';
+import { LISTABLE_OR_DELETED_STATES, UNFINISHED_JOB_STATES } from '@relevo/domain/queue-headers';
 import type { ApiRecord, HttpRouteInput, HttpRouteOutput } from '@relevo/http-api/api';
 import type { VNode } from 'preact';
 import { callApi } from '../../api/call.ts';
@@ -6,10 +7,10 @@ import { groupRight, topicRight } from '../../api/rights.ts';
 import { useQuery } from '../../api/use-query.ts';
 import type { Column, Columns } from '../../components/columns.tsx';
 import { DialogButton, Dialog } from '../../components/dialog.tsx';
-import { Select } from '../../components/fields.tsx';
+import { Field, Select, useSubmit } from '../../components/fields.tsx';
 import { StateBadge } from '../../components/layout.tsx';
 import { InlineBytes } from '../../components/record-detail.tsx';
-import { EmptyState, WhenLoaded, RequireRight } from '../../components/states.tsx';
+import { EmptyState, WhenLoaded, Notice, RequireRight } from '../../components/states.tsx';
 import { Table } from '../../components/table.tsx';
 import { formatCount, formatTime } from '../../lib/format.ts';
 import {
@@ -20,20 +21,37 @@ import {
 } from '../../lib/router.ts';
 
 type Job = HttpRouteOutput<'peekJobs'>['jobs'][number];
+type JobStatus = Omit<Job, 'topic' | 'partition'>;
 
 const JOBS_MAX = 1_000;
+const GAPS_MAX = 3;
+const CANCELLATIONS = {
+  cancelled: 'It is cancelled, and will not run.',
+  running: 'It is running: its worker is told to stop.',
+  finished: 'It had already finished.',
+};
 
-export const jobColumns = <Row extends Job>(column: Columns<Row>): Column<Row>[] => [
+export const jobColumns = <Row extends JobStatus>(column: Columns<Row>): Column<Row>[] => [
   column.text(
     'State',
     (row) => row.state,
-    (row) => <StateBadge name={row.isCancelled ? 'cancelled' : row.state} />,
+    ({ state, isCancelled, deliverAtMs, finishedAtMs, holder }) => (
+      <>
+        <StateBadge name={isCancelled ? 'cancelled' : state} />
+        <div class="muted">
+          {deliverAtMs !== undefined && `until ${formatTime(deliverAtMs)}`}
+          {finishedAtMs !== undefined && `at ${formatTime(finishedAtMs)}`}
+          {holder && `by ${holder}`}
+        </div>
+      </>
+    ),
   ),
   column.figure('Attempts', (row) => row.attempts || undefined),
-  column.figure('Due', (row) => row.deliverAtMs, formatTime),
-  column.figure('Finished', (row) => row.finishedAtMs, formatTime),
-  column.text('Worker', (row) => row.holder || undefined),
-  column.prose('Last report', (row) => row.result || row.progress || row.error || undefined),
+  column.prose(
+    'Last report',
+    ({ result, error, progress }) =>
+      result || [error, progress].filter(Boolean).join(' · ') || undefined,
+  ),
 ];
 
 type Data = Pick<ApiRecord, 'key' | 'keyEncoding' | 'value' | 'valueEncoding' | 'valueError'>;
@@ -60,107 +78,151 @@ export function jobDataColumns<Row>(dataOf: (row: Row) => Data | undefined): Col
   ];
 }
 
-/** Lists the jobs of one partition by state. By default it picks a partition with unfinished ones. */
+/** Lists the jobs of the whole queue by state, or finds one by its name in all topics. */
 export function Jobs({
   queue,
   partitions,
 }: { queue: string } & Pick<HttpRouteOutput<'describeQueue'>, 'partitions'>): VNode {
   const param = useUrlQueryParams();
-  const idOf = ({ topic, partition }: (typeof partitions)[number]): string =>
+  const idOf = ({ topic, partition }: Pick<Job, 'topic' | 'partition'>): string =>
     `${topic}/${partition}`;
-  const chosen =
-    partitions.find((row) => idOf(row) === param('partition')) ??
-    partitions.find(({ unfinished }) => unfinished) ??
-    partitions[0];
-  if (chosen === undefined)
+  const jobId = param('name');
+  const chosen = partitions.find((row) => idOf(row) === param('partition'));
+  const state = LISTABLE_OR_DELETED_STATES.find((one) => one === param('state'));
+  const { onSubmit } = useSubmit((fields) =>
+    setUrlParams({ name: fields('name'), state: '', partition: '' }),
+  );
+  if (partitions.length === 0)
     return (
       <EmptyState title="No jobs yet">They appear when a worker first asks for them.</EmptyState>
     );
+  const filter = jobId ? { jobId } : { state, topic: chosen?.topic, partition: chosen?.partition };
+  const table = <JobTable queue={queue} {...filter} />;
   return (
     <>
-      <div class="toolbar">
-        <Select
-          label="Partition"
-          name="partition"
-          value={idOf(chosen)}
-          onChange={(partition) => setUrlParams({ partition })}
-          options={partitions.map((row) => [
-            idOf(row),
-            `${idOf(row)} (${formatCount(row.unfinished)})`,
-          ])}
-        />
+      <form class="toolbar" onSubmit={onSubmit}>
         <Select
           label="State"
           name="state"
           value={param('state')}
-          onChange={(state) => setUrlParams({ state })}
-          options={[['', 'All unfinished'], ...LISTABLE_OR_DELETED_STATES]}
+          onChange={(one) => setUrlParams({ state: one, name: '' })}
+          options={[['', jobId ? 'Any' : 'All unfinished'], ...LISTABLE_OR_DELETED_STATES]}
         />
-      </div>
-      <RequireRight right={topicRight('read', chosen.topic)}>
-        <JobTable queue={queue} topic={chosen.topic} partition={chosen.partition} />
+        <Select
+          label="Partition"
+          name="partition"
+          value={chosen ? idOf(chosen) : ''}
+          onChange={(partition) => setUrlParams({ partition, name: '' })}
+          options={[['', 'All'], ...partitions.map(idOf)]}
+        />
+        <Field key={jobId} label="Name (jobId)" name="name" defaultValue={jobId} />
+        <button>Find</button>
+      </form>
+      <RequireRight right={groupRight('read', queue)}>
+        {chosen ? (
+          <RequireRight right={topicRight('read', chosen.topic)}>{table}</RequireRight>
+        ) : (
+          table
+        )}
       </RequireRight>
     </>
   );
 }
 
-export function RetryJob(job: HttpRouteInput<'retryJob'>): VNode {
-  const run = async (): Promise<string> => {
-    const { offset, isRepeat } = await callApi('retryJob', job);
-    return `${isRepeat ? 'It was already retried' : 'It runs again'} at offset ${offset}.`;
-  };
-  return (
-    <DialogButton
-      label="Retry"
-      rights={[groupRight('read', job.queue), topicRight('write', job.topic)]}
-    >
-      <Dialog title="Retry a failed job" verb="Retry" run={run}>
-        <p>A retry writes a new record to the partition. Other readers of the topic see it too.</p>
-      </Dialog>
-    </DialogButton>
-  );
-}
-
-function JobTable(at: { queue: string; topic: string; partition: number }): VNode {
-  const param = useUrlQueryParams();
-  const state = LISTABLE_OR_DELETED_STATES.find((one) => one === param('state'));
+function JobTable(filter: HttpRouteInput<'peekJobs'>): VNode {
+  const { queue, jobId, state = 'unfinished' } = filter;
+  const addedMs = ({ preview }: Job): number => preview?.timestamp ?? Number.MAX_VALUE;
   return (
     <WhenLoaded
-      query={useQuery('peekJobs', { ...at, state, limit: JOBS_MAX, preview: true, decode: true })}
+      query={useQuery('peekJobs', { ...filter, limit: JOBS_MAX, preview: true, decode: true })}
     >
-      {({ jobs }) => (
-        <>
+      {({ jobs, gaps }) => (
+        <div class="jobs stack">
+          {gaps && (
+            <Notice tone="warning">
+              This list may be incomplete. {gaps.slice(0, GAPS_MAX).join('; ')}
+              {gaps.length > GAPS_MAX && `; and ${formatCount(gaps.length - GAPS_MAX)} more`}.
+            </Notice>
+          )}
           <Table
             id="jobs"
             label="Jobs"
-            rows={jobs}
+            rows={jobs.toSorted((a, b) => addedMs(a) - addedMs(b))}
             empty={
-              <EmptyState title={`No ${state ?? 'unfinished'} jobs here`}>
-                To find any job by its key or data,{' '}
-                <a href={consoleUrlPathOf('topics', at.topic, 'search')}>search the topic</a>.
-              </EmptyState>
+              gaps ? (
+                <EmptyState title="No such job in what could be read" />
+              ) : jobId ? (
+                <EmptyState title="No job has this name">
+                  None was sent to the queue's topics, or it finished long ago.
+                </EmptyState>
+              ) : (
+                <EmptyState title={`No ${state} jobs${filter.topic ? ' in this partition' : ''}`}>
+                  To find any job by its key or data, search its{' '}
+                  <a href={consoleUrlPathOf('queues', queue, 'partitions')}>topic</a>.
+                </EmptyState>
+              )
             }
             columns={(column) => [
               column.text(
-                'Offset',
-                (row) => row.offset,
-                ({ offset }) => <a href={recordPageUrlPath({ ...at, offset })}>{offset}</a>,
+                'Job',
+                (row) => row.preview?.jobId ?? placeOf(row),
+                (row) => (
+                  <>
+                    {row.preview?.jobId && <div>{row.preview.jobId}</div>}
+                    <a href={recordPageUrlPath(row)}>{placeOf(row)}</a>
+                  </>
+                ),
               ),
               ...jobDataColumns((row: Job) => row.preview),
               column.figure('Added', (row) => row.preview?.timestamp, formatTime),
               ...jobColumns(column),
-              ...(state === 'failed'
-                ? [column.buttons(({ offset }) => <RetryJob {...at} offset={offset} />)]
-                : []),
+              column.buttons((job) => <JobAction queue={queue} job={job} />),
             ]}
           />
           {jobs.length === JOBS_MAX && (
             <small>
-              Only the first {formatCount(JOBS_MAX)} {state ?? 'unfinished'} jobs were read.
+              Only {formatCount(JOBS_MAX)} {state} jobs were read: the first of each partition.
             </small>
           )}
-        </>
+        </div>
       )}
     </WhenLoaded>
+  );
+}
+
+const placeOf = ({ topic, partition, offset }: Job): string =>
+  `${partitionName(topic, partition)} at ${offset}`;
+
+/** Retries or cancels the job that is shown, even if another one has taken its name meanwhile. */
+function JobAction({ queue, job }: { queue: string; job: Job }): VNode | null {
+  const { topic, partition, offset, state, preview } = job;
+  const at = { queue, topic, partition, offset };
+  const name = <b>{preview?.jobId ? `${preview.jobId} (${placeOf(job)})` : placeOf(job)}</b>;
+  const retry = async (): Promise<string> => {
+    const copy = await callApi('retryJob', at);
+    return `${copy.isRepeat ? 'It was already retried' : 'It runs again'} at offset ${copy.offset}.`;
+  };
+  const cancel = async (): Promise<string> =>
+    CANCELLATIONS[(await callApi('cancelJob', at)).outcome];
+  if (state === 'failed')
+    return (
+      <DialogButton label="Retry" rights={[topicRight('write', topic)]}>
+        <Dialog title="Retry a failed job" verb="Retry" run={retry}>
+          <p>
+            This writes {name} to its partition again. Other readers of the topic see the new record
+            too.
+          </p>
+        </Dialog>
+      </DialogButton>
+    );
+  if (!['unknown', ...UNFINISHED_JOB_STATES].includes(state)) return null;
+  return (
+    <DialogButton label="Cancel" kind="danger" rights={[groupRight('read', queue)]}>
+      <Dialog title="Cancel the job" verb="Cancel the job" run={cancel}>
+        <p>
+          The job {name} will not run in this queue. If it runs now, its worker is told to stop.
+        </p>
+      </Dialog>
+    </DialogButton>
   );
 }

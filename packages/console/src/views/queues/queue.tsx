@@ -8,18 +8,16 @@ import { Page, Stats, Tabs } from '../../components/layout.tsx';
 import { SettingsTable } from '../../components/settings-table.tsx';
 import { EmptyState, WhenLoaded, RequireRight, Notice } from '../../components/states.tsx';
 import { Table } from '../../components/table.tsx';
-import { formatCount, plural, sum, formatTime } from '../../lib/format.ts';
+import { formatCount, plural, formatTime } from '../../lib/format.ts';
 import { navigate, consoleUrlPathOf } from '../../lib/router.ts';
 import {
-  problemCauseOf,
   MemberProblemText,
   MEMBER_REPORT_COLUMN,
   MemberReportNotices,
 } from '../groups/reports.tsx';
 import { DeadLetters } from '../topics/dead-letters.tsx';
 import { Jobs } from './jobs.tsx';
-import { JobLookup } from './named-job.tsx';
-import { DeadLetterBadge, QueueState } from './queues.tsx';
+import { DeadLetterBadge, lowerBoundText, QueueState } from './queues.tsx';
 
 type Description = HttpRouteOutput<'describeQueue'>;
 
@@ -28,9 +26,6 @@ const DEAD_LETTER_TOPIC = 'errors.deadletterqueue.topic.name';
 export function QueuePage({ name, tab }: { name: string; tab: string | undefined }): VNode {
   const query = useQuery('describeQueue', { queue: name }, 2_000);
   const { data } = query;
-  const isPaused = data?.settings.some(
-    (row) => row.name === 'share.paused' && row.value === 'true',
-  );
   const remove = data && (
     <DialogButton
       label="Delete"
@@ -49,10 +44,7 @@ export function QueuePage({ name, tab }: { name: string; tab: string | undefined
       status={
         data && (
           <>
-            <QueueState
-              {...data}
-              state={isPaused ? 'paused' : isStalled(data) ? 'stalled' : data.state}
-            />
+            <QueueState {...data} />
             <DeadLetterBadge {...data} queue={name} />
           </>
         )
@@ -62,7 +54,7 @@ export function QueuePage({ name, tab }: { name: string; tab: string | undefined
       <WhenLoaded query={query}>
         {(queue) => (
           <>
-            {queue.partitions.some(({ unfinished }) => unfinished === undefined) && (
+            {queue.backlog?.isComplete === false && (
               <Notice tone="warning">
                 Some leaders did not answer, so their jobs are not counted.
               </Notice>
@@ -82,23 +74,12 @@ export function QueuePage({ name, tab }: { name: string; tab: string | undefined
                   </Notice>
                 ),
             )}
-            <Stats
-              of={{
-                Waiting: formatCount(sum(queue.partitions, waitingIn)),
-                Held: formatCount(sum(queue.partitions, ({ held }) => held)),
-                Delayed: formatCount(sum(queue.partitions, ({ delayed }) => delayed)),
-                ...(queue.deadLetters && {
-                  'Dead letters': `${queue.deadLetters.isComplete ? '' : '≥ '}${formatCount(queue.deadLetters.count)}`,
-                }),
-                Workers: formatCount(queue.workers.length),
-              }}
-            />
+            <Counts name={name} {...queue} />
             <Tabs
               base={consoleUrlPathOf('queues', name)}
               current={tab}
               tabs={{
                 Jobs: <Jobs queue={name} partitions={queue.partitions} />,
-                'By name': <JobLookup queue={name} partitions={queue.partitions} />,
                 'Dead letters': <Failed name={name} {...queue} />,
                 Partitions: <Backlog {...queue} />,
                 Workers: <Workers {...queue} />,
@@ -118,8 +99,30 @@ export function QueuePage({ name, tab }: { name: string; tab: string | undefined
   );
 }
 
-const isStalled = ({ partitions, workers }: Description): boolean =>
-  partitions.some(({ stall }) => stall) || workers.some(problemCauseOf);
+/** The jobs of all partitions by state. Each count leads to its jobs. */
+function Counts({
+  name,
+  backlog,
+  failed,
+  deadLetters,
+  workers,
+}: Description & { name: string }): VNode {
+  const link = (state: string, text: string): VNode => (
+    <a href={`${consoleUrlPathOf('queues', name)}?state=${state}`}>{text}</a>
+  );
+  return (
+    <Stats
+      of={{
+        Waiting: link('waiting', lowerBoundText(backlog?.waiting, backlog)),
+        Held: link('held', lowerBoundText(backlog?.held, backlog)),
+        Delayed: link('delayed', lowerBoundText(backlog?.delayed, backlog)),
+        'Failed or deleted': link('failed', formatCount(failed)),
+        ...(deadLetters && { 'Dead letters': lowerBoundText(deadLetters.count, deadLetters) }),
+        Workers: formatCount(workers.length),
+      }}
+    />
+  );
+}
 
 /** Names the job that holds up each stalled partition, and its key. */
 function Stalls({ partitions }: Description): VNode {

@@ -2,14 +2,23 @@ import type { HttpRouteOutput } from '@relevo/http-api/api';
 import type { VNode } from 'preact';
 import { currentBroker } from '../../api/brokers.ts';
 import { useQuery } from '../../api/use-query.ts';
-import { Badge, Page, StateBadge } from '../../components/layout.tsx';
+import { Badge, Page, type Tone } from '../../components/layout.tsx';
 import { EmptyState, WhenLoaded, MissingBrokers } from '../../components/states.tsx';
 import { Table } from '../../components/table.tsx';
-import { plural } from '../../lib/format.ts';
+import { formatCount, plural } from '../../lib/format.ts';
 import { consoleUrlPathOf } from '../../lib/router.ts';
 import { Schedules } from './schedules.tsx';
 
 type Listed = HttpRouteOutput<'listQueues'>['queues'][number];
+
+const TONES: Readonly<Record<Listed['status'], Tone>> = {
+  unknown: 'warning',
+  paused: 'warning',
+  stalled: 'bad',
+  unavailable: 'bad',
+  'no-workers': 'plain',
+  stable: 'good',
+};
 
 export function Queues(): VNode {
   return (
@@ -31,10 +40,14 @@ export function Queues(): VNode {
               columns={(column) => [
                 column.link('Queue', (row) => row.queue),
                 column.text(
-                  'State',
-                  (row) => row.state,
+                  'Status',
+                  (row) => row.status,
                   (row) => <QueueState {...row} />,
                 ),
+                {
+                  ...column.figure('Unfinished jobs', (row) => row.backlog?.unfinished),
+                  cell: ({ backlog }) => lowerBoundText(backlog?.unfinished, backlog),
+                },
                 column.figure('Workers', (row) => row.workers),
                 column.text(
                   'Dead letters',
@@ -58,12 +71,20 @@ export function Queues(): VNode {
   );
 }
 
-/** Shows a queue's state. `empty` is renamed, because it means "no workers" but reads as "no jobs". */
-export function QueueState(queue: Pick<Listed, 'state' | 'deadLetters'>): VNode {
-  const state = queue.state.toLowerCase();
-  if (state === 'stable' && mayHaveFailed(queue)) return <Badge>stable</Badge>;
-  return <StateBadge name={state === 'empty' ? 'no workers connected' : queue.state} />;
+export function QueueState(queue: Pick<Listed, 'status' | 'deadLetters'>): VNode {
+  const { status } = queue;
+  return (
+    <Badge tone={status === 'stable' && mayHaveFailed(queue) ? 'plain' : TONES[status]}>
+      {status === 'no-workers' ? 'no workers connected' : status}
+    </Badge>
+  );
 }
+
+/** Formats a count, and marks it if it is part of an incomplete tally. */
+export const lowerBoundText = (
+  count: number | undefined,
+  tally: { isComplete: boolean } | undefined,
+): string => `${tally?.isComplete === false ? '≥ ' : ''}${formatCount(count)}`;
 
 export function DeadLetterBadge({
   queue,

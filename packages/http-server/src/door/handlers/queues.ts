@@ -1,4 +1,6 @@
+import { defined } from '@relevo/base/assert';
 import { utf8Decode, utf8Encode } from '@relevo/base/bytes';
+import { partitionName } from '@relevo/base/ids';
 import { backoffMs } from '@relevo/base/retry';
 import type { RetryPolicy } from '@relevo/base/retry';
 import { sleep } from '@relevo/base/sleep';
@@ -7,11 +9,15 @@ import type { JobAction } from '@relevo/client-core/work/leader-messages';
 import { shownJobState } from '@relevo/coordination/shares/share-types';
 import type { JobStatus } from '@relevo/coordination/shares/share-types';
 import { JOB_ID_HEADER } from '@relevo/domain/queue-headers';
+import { summarizeQueue } from '@relevo/domain/queue-summary';
 import type { ApiRecord, ValidatedHttpRouteInput, HttpRouteOutput } from '@relevo/http-api/api';
 import type { QUEUE_ROUTES } from '@relevo/http-api/routes/queues';
 import type { ConsumedRecord } from '@relevo/node/peers/calls/records';
 import type { SingleJobLookup } from '@relevo/queues/names/job-calls';
+import type { Caller } from '@relevo/services/core/caller';
+import { forEachWithin } from '../../inspection/for-each-within.ts';
 import { readRecordsAtOffsets } from '../../inspection/job-records.ts';
+import { gapText, type ListedJob } from '../../inspection/queue-inspector.ts';
 import { settingValuesAsText } from '../call.ts';
 import type { HttpRequestContext, RouteHandlers, HttpApiServerDeps } from '../call.ts';
 import { invalidRequestError } from '../problems.ts';
@@ -25,13 +31,16 @@ import { JOB_LOCK_TOKEN } from '../tokens.ts';
 const PREVIEW_LENGTH = 256;
 const FINAL_STATES: readonly JobStatus['state'][] = ['accepted', 'failed', 'done'];
 const POLLING: RetryPolicy = { initialMs: 5, maxMs: 500 };
+const PREVIEWS = { ms: 5_000, concurrency: 8 };
 
-type Preview = HttpRouteOutput<'peekJobs'>['jobs'][number]['preview'];
+type Job = HttpRouteOutput<'peekJobs'>['jobs'][number];
+type Preview = NonNullable<Job['preview']>;
 
 export function queueHttpRouteHandlers(
   deps: HttpApiServerDeps,
 ): RouteHandlers<typeof QUEUE_ROUTES> {
-  const { jobTakes, jobCalls, jobRetries, queues, groupService, deadLetterCounts, pages } = deps;
+  const { jobTakes, jobCalls, jobRetries, queues, groupService, deadLetterCounts, queueInspector } =
+    deps;
   const acknowledge = (
     { queue, token }: Readonly<Record<'queue' | 'token', string>>,
     { caller }: HttpRequestContext,
@@ -83,14 +92,16 @@ export function queueHttpRouteHandlers(
     listQueues: async (_, { caller }) => {
       const { groups, missingBrokers } = await groupService.list(caller);
       const listed = groups.filter(({ type }) => type === 'share');
-      const counts = await deadLetterCounts.of(
-        caller,
-        listed.map(({ group }) => group),
-      );
+      const names = listed.map(({ group }) => group);
+      const [summaries, counts] = await Promise.all([
+        queueInspector.summaries(caller, names),
+        deadLetterCounts.of(caller, names),
+      ]);
       return {
         queues: listed.map(({ group, state, memberCount }) => ({
           queue: group,
           state,
+          ...(summaries.get(group) ?? summarizeQueue(undefined)),
           workers: memberCount,
           deadLetters: counts.get(group),
         })),
@@ -100,10 +111,14 @@ export function queueHttpRouteHandlers(
     createQueue: ({ queue, topics, set }, { caller }) =>
       queues.create(caller, { group: queue, topics, set: settingValuesAsText(set) }),
     describeQueue: async ({ queue }, { caller }) => {
-      const { state, settings, members, partitions } = await queues.describe(caller, queue);
+      const [{ members, partitions, ...described }, failed] = await Promise.all([
+        queues.describe(caller, queue),
+        queueInspector.failedCount(caller, queue),
+      ]);
       return {
-        state,
-        settings,
+        ...described,
+        ...summarizeQueue({ ...described, partitions, workers: members }),
+        failed,
         deadLetters: (await deadLetterCounts.of(caller, [queue])).get(queue),
         workers: members.map((member) => ({ ...member, ...member.caller })),
         partitions: partitions.map((at) => ({
@@ -114,19 +129,16 @@ export function queueHttpRouteHandlers(
       };
     },
     peekJobs: async (input, { caller }) => {
-      const jobs = await queues.peek(caller, { ...input, group: input.queue });
-      const previews = new Map<number, Preview>();
-      if (input.preview) {
-        const { id: topicId } = await pages.open(caller, input.topic);
-        const offsets = jobs.map(({ offset }) => offset).sort((a, b) => a - b);
-        const records = readRecordsAtOffsets(deps, { ...input, topicId }, offsets, (stored) =>
-          deps.recordCodec.decode(caller, stored, input),
-        );
-        for await (const record of records)
-          previews.set(record.offset, previewOf(toApiRecord(record, { ...input, values: 'text' })));
-      }
+      checkJobFilter(input);
+      const gaps: string[] = [];
+      const jobs = await queueInspector.jobs(caller, input, gaps);
+      const previews = await readPreviews(deps, caller, input, input.preview ? jobs : [], gaps);
       return {
-        jobs: jobs.map((job) => ({ ...jobToJson(job), preview: previews.get(job.offset) })),
+        jobs: jobs.map((job) => {
+          const { topic, partition } = job;
+          return { ...jobToJson(job), topic, partition, preview: previews.get(job) };
+        }),
+        ...(gaps.length > 0 && { gaps }),
       };
     },
     alterQueueSettings: async ({ queue, set, unset }, { caller }) => {
@@ -140,6 +152,49 @@ export function queueHttpRouteHandlers(
     deleteQueue: ({ queue }, { caller, signal }) =>
       deps.groupChanges.deleteQueue(caller, queue, signal),
   };
+}
+
+function checkJobFilter(filter: ValidatedHttpRouteInput<'peekJobs'>): void {
+  const { topic, partition, jobId, state, fromOffset } = filter;
+  if (jobId !== undefined && (partition ?? state ?? fromOffset) !== undefined)
+    throw invalidRequestError('with "jobId", leave out "partition", "state" and "fromOffset"');
+  if (partition === undefined ? fromOffset !== undefined : topic === undefined)
+    throw invalidRequestError('"partition" needs a "topic", and "fromOffset" needs both');
+}
+
+/** Reads the records of as many jobs as time allows, and adds to `gaps` the partitions that fail. */
+async function readPreviews(
+  deps: HttpApiServerDeps,
+  caller: Caller,
+  { decode }: { readonly decode: boolean },
+  jobs: readonly ListedJob[],
+  gaps: string[],
+): Promise<ReadonlyMap<ListedJob | undefined, Preview>> {
+  const previews = new Map<ListedJob | undefined, Preview>();
+  const places = Map.groupBy(jobs, ({ topic, partition }) => partitionName(topic, partition));
+  await forEachWithin(
+    [...places],
+    { timers: deps.timers, ...PREVIEWS },
+    async ([place, listed]) => {
+      const { topic, partition } = defined(listed[0], 'the first job of a partition');
+      const byOffset = new Map(listed.map((job) => [job.offset, job]));
+      const offsets = [...byOffset.keys()].sort((a, b) => a - b);
+      const options = { topic, decode, values: 'text' } as const;
+      try {
+        const { id: topicId } = await deps.pages.open(caller, topic);
+        const records = readRecordsAtOffsets(deps, { topicId, partition }, offsets, (stored) =>
+          deps.recordCodec.decode(caller, stored, options),
+        );
+        for await (const record of records) {
+          const preview = { ...previewOf(toApiRecord(record, options)), jobId: jobIdIn(record) };
+          previews.set(byOffset.get(record.offset), preview);
+        }
+      } catch (error) {
+        gaps.push(gapText(place, error));
+      }
+    },
+  );
+  return previews;
 }
 
 function jobIdIn({ headers }: Pick<ConsumedRecord, 'headers'>): string | undefined {
@@ -158,7 +213,7 @@ function askedJob(input: ValidatedHttpRouteInput<'cancelJob'>): SingleJobLookup 
 
 export const jobToJson = (
   job: JobStatus & { readonly offset: number },
-): HttpRouteOutput<'peekJobs'>['jobs'][number] => ({
+): Omit<Job, 'topic' | 'partition'> => ({
   ...job,
   state: shownJobState(job),
   attempts: job.deliveryCount,

@@ -49,6 +49,10 @@ export interface DescribeQueueResponse {
    * Since when the queue has had no worker; ms since 1970. Absent: it has workers, or has only settings.
    */
   readonly idleSinceMs: number | undefined;
+  /**
+   * The value of share.paused, also for callers who may not see the settings. Brokers of 0.5 leave it false.
+   */
+  readonly isPaused: boolean;
 }
 
 /** Creates a DescribeQueueResponse. Missing fields get proto3's default. */
@@ -60,6 +64,7 @@ export const describeQueueResponse = (
   partitions: init.partitions ?? [],
   settings: init.settings ?? [],
   idleSinceMs: init.idleSinceMs,
+  isPaused: init.isPaused ?? false,
 });
 
 export const DescribeQueueResponseCodec: MessageCodec<DescribeQueueResponse> = messageCodec(
@@ -78,6 +83,7 @@ function sizeDescribeQueueResponse(message: DescribeQueueResponse, encoder: Enco
   for (const item of message.settings)
     size += 1 + encoder.close(encoder.open(), sizeQueueSetting(item, encoder));
   if (message.idleSinceMs !== undefined) size += 1 + int64Size(message.idleSinceMs);
+  if (message.isPaused) size += 1 + 1;
   return size;
 }
 
@@ -105,6 +111,10 @@ function writeDescribeQueueResponse(message: DescribeQueueResponse, encoder: Enc
     encoder.byte(48);
     encoder.int64(message.idleSinceMs);
   }
+  if (message.isPaused) {
+    encoder.byte(56);
+    encoder.bool(message.isPaused);
+  }
 }
 
 function readDescribeQueueResponse(decoder: Decoder, end: number): DescribeQueueResponse {
@@ -113,6 +123,7 @@ function readDescribeQueueResponse(decoder: Decoder, end: number): DescribeQueue
   const partitions: QueuePartition[] = [];
   const settings: QueueSetting[] = [];
   let idleSinceMs: number | undefined = undefined;
+  let isPaused: boolean = false;
   while (decoder.at < end) {
     const tag = decoder.uint32();
     switch (tag) {
@@ -131,12 +142,15 @@ function readDescribeQueueResponse(decoder: Decoder, end: number): DescribeQueue
       case 48:
         idleSinceMs = decoder.int64();
         break;
+      case 56:
+        isPaused = decoder.bool();
+        break;
       default:
         decoder.skip(tag);
     }
   }
   decoder.close(end);
-  return { state, workers, partitions, settings, idleSinceMs };
+  return { state, workers, partitions, settings, idleSinceMs, isPaused };
 }
 
 export interface QueueWorker {
