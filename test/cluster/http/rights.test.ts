@@ -92,6 +92,8 @@ function sample(
     name: 'new',
     topics: ['orders'],
     subject: 'orders-value',
+    type: 'AVRO',
+    text: '"long"',
     point: 'latest',
     mirror: 'old',
     group: 'billing',
@@ -189,6 +191,7 @@ test('a reader can only read, and its stream ends with its right', async () => {
     'describeTopic',
     'listConsumers',
     'describeSubject',
+    'checkSchema',
     'describeTopicSchemas',
     'listViolations',
   ];

@@ -11,7 +11,12 @@ import { CONSOLE_API_ROUTES, type ApiRouteName } from './routes.ts';
 const HEARTBEAT_TIMEOUT_MS = 5_000;
 const TIMEOUT_MS = 60_000;
 /** The POST routes that change nothing, and so are safe to retry. */
-const HARMLESS: readonly ApiRouteName[] = ['checkRights', 'searchRecords', 'createSession'];
+const HARMLESS: readonly ApiRouteName[] = [
+  'checkRights',
+  'checkSchema',
+  'searchRecords',
+  'createSession',
+];
 
 export class ApiError extends Error {
   readonly status: number;

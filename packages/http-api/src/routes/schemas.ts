@@ -21,6 +21,21 @@ const subject = z
   })
   .meta({ title: 'Subject' });
 
+const newSchema = z.strictObject({
+  subject: resourceNameSchema,
+  type: z.enum(['AVRO', 'PROTOBUF', 'JSON']),
+  text: stringSchema.min(1),
+  references: z
+    .array(
+      z.strictObject({
+        name: resourceNameSchema,
+        subject: resourceNameSchema,
+        version: nonNegativeInt32Schema.min(1),
+      }),
+    )
+    .default([]),
+});
+
 export const SCHEMA_ROUTES = {
   listSubjects: {
     method: 'GET',
@@ -51,6 +66,25 @@ export const SCHEMA_ROUTES = {
         unchecked: stringSchema.describe('Why Relevo cannot check this imported schema, or empty.'),
       }),
     }),
+  },
+  checkSchema: {
+    method: 'POST',
+    path: '/v1/subjects/{subject}/check',
+    summary: 'Compare a schema with the versions of a subject. Nothing is registered',
+    input: newSchema,
+    output: z.object({
+      compatibility: stringSchema,
+      latestVersion: numberSchema.optional().describe('Missing: the subject is new.'),
+      incompatibilities: z.array(stringSchema).describe('Empty if the schema is compatible.'),
+      warnings: z.array(stringSchema),
+    }),
+  },
+  registerSchema: {
+    method: 'POST',
+    path: '/v1/subjects/{subject}/versions',
+    summary: 'Register a schema. If the subject has it already, that version is returned',
+    input: newSchema,
+    output: z.object({ version: numberSchema, id: numberSchema }),
   },
   describeTopicSchemas: {
     method: 'GET',

@@ -8,6 +8,7 @@ import { WhenLoaded, Notice } from '../../components/states.tsx';
 import { lineDiff } from '../../lib/line-diff.ts';
 import { schemaPageUrlPath, setUrlParams, useUrlQueryParams } from '../../lib/router.ts';
 import { indentJson } from '../../lib/values.ts';
+import { RegisterSchema } from './register.tsx';
 
 type Described = HttpRouteOutput<'describeSubject'>;
 type Schema = Described['schema'];
@@ -66,6 +67,7 @@ function Version({ subject, versions, schema, compatibility, mode }: Described):
           {schema.references.map((one) => (
             <a href={schemaPageUrlPath(one)}>Uses {one.name}</a>
           ))}
+          <RegisterSchema {...schema} subject={subject} text={textOf(schema)} />
         </div>
       </div>
       <WhenLoaded query={useQuery('describeSubject', { subject, version: base }, 0)}>
@@ -88,15 +90,20 @@ function Differences({ before, after }: Record<'before' | 'after', Schema>): VNo
 }
 
 /** Returns the lines to compare between schema versions: the schema's text, references, metadata and rules. */
-function linesOf({ type, text, references, metadata, ruleSet }: Schema): string[] {
-  const indented = (json: string): string =>
-    indentJson(json)
-      .map((token) => token.text)
-      .join('');
+function linesOf(schema: Schema): string[] {
+  const { references, metadata, ruleSet } = schema;
   return [
-    type === 'PROTOBUF' ? text.trimEnd() : indented(text),
+    textOf(schema),
     ...references.map((one) => `reference ${one.name}: ${one.subject}, version ${one.version}`),
     metadata && `metadata: ${indented(metadata)}`,
     ruleSet && `ruleSet: ${indented(ruleSet)}`,
   ].flatMap((part) => (part === '' ? [] : part.split('\n')));
 }
+
+const textOf = ({ type, text }: Schema): string =>
+  type === 'PROTOBUF' ? text.trimEnd() : indented(text);
+
+const indented = (json: string): string =>
+  indentJson(json)
+    .map((token) => token.text)
+    .join('');

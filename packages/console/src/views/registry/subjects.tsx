@@ -6,13 +6,14 @@ import { Page } from '../../components/layout.tsx';
 import { EmptyState, WhenLoaded } from '../../components/states.tsx';
 import { Table } from '../../components/table.tsx';
 import { consoleUrlPathOf } from '../../lib/router.ts';
+import { RegisterSchema } from './register.tsx';
 
 /** The subjects are refreshed rarely, because each answer lists all their versions. */
 const REFRESH_MS = 10_000;
 
 export function SchemaSubjectsPage(): VNode {
   return (
-    <Page title="Schemas">
+    <Page title="Schemas" actions={<RegisterSchema />}>
       <WhenLoaded query={useQuery('listSubjects', {}, REFRESH_MS)}>
         {({ subjects }) => <SubjectTable rows={subjects} />}
       </WhenLoaded>

@@ -11,9 +11,13 @@ import { schemaValidationRules } from '@relevo/services/schemas/schema-validator
 import type { SubjectSummary } from '@relevo/services/schemas/schema-service';
 import type { RouteHandlers, HttpApiServerDeps } from '../call.ts';
 
+/** The registry chooses the id and version, and keeps the metadata and rules of the latest version. */
+const PLAIN_SCHEMA = { id: 0, guid: '', version: 0, metadata: '', ruleSet: '', normalize: false };
+
 export const schemaHandlers = ({
   admin,
   schemas,
+  schemaChanges,
   violations,
 }: HttpApiServerDeps): RouteHandlers<typeof SCHEMA_ROUTES> => ({
   listSubjects: async (_, { caller }) => ({
@@ -28,6 +32,14 @@ export const schemaHandlers = ({
     const references = qualifySchemaReferences(schema.context, schema.references);
     return { ...settings, subject, type: schema.type, versions, schema: { ...schema, references } };
   },
+  checkSchema: async (input, { caller }) => {
+    const { subjects } = await schemas.listSubjects(caller, { prefix: input.subject });
+    const latest = subjects.find(({ subject }) => subject === input.subject)?.versions.at(-1);
+    const verdict = await schemas.checkSchema(caller, { ...PLAIN_SCHEMA, ...input });
+    return { ...verdict, latestVersion: latest?.version };
+  },
+  registerSchema: (input, { caller }) =>
+    schemaChanges.registerSchema(caller, { ...PLAIN_SCHEMA, ...input }),
   describeTopicSchemas: async ({ topic }, { caller }) => {
     const described = defined(
       (await admin.describeTopics(caller, [topic]))[0],
