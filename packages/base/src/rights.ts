@@ -77,7 +77,7 @@ export interface Right {
 export interface Acl extends Right {
   /** `User:NAME`, `Role:NAME`, or `User:*` for everybody. */
   readonly principal: string;
-  /** The client's IP address, or `*`. */
+  /** The client's IP address, a subnet such as `10.0.0.0/8`, or `*`. */
   readonly host: string;
   /** The rule is for all resources whose names begin with `name`. */
   readonly prefixed: boolean;
@@ -108,3 +108,13 @@ export const aclCoversResourceName = (
 /** Returns a string that identifies a rule, for comparisons and map keys. */
 export const aclKey = ({ type, name, prefixed, principal, host, action, deny }: Acl): string =>
   JSON.stringify([type, name, prefixed, principal, host, action, deny]);
+
+/** Says why the name of a user or role must be a slip, such as a pasted space, or returns undefined. */
+export function validatePrincipalName(name: string): string | undefined {
+  const quoted = JSON.stringify(name);
+  if (/^[\s\p{Cf}]|[\s\p{Cf}]$/u.test(name))
+    return `the name ${quoted} begins or ends with a space or an invisible character: remove it`;
+  if (name.endsWith('*'))
+    return `the name ${quoted} ends with *, but names have no wildcards: use a role for several users`;
+  return undefined;
+}

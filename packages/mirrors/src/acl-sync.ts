@@ -111,7 +111,7 @@ export class AclSync {
     listed: readonly Acl[],
     planned?: ReadonlySet<string>,
   ): Promise<SourceRules> {
-    const offer = await copyableAcls(this.#deps.image, link, listed);
+    const offer = await copyableAcls(this.#deps, link, listed);
     const others = await findResourcesNotOwnedByMirror(this.#deps.image(), link, planned);
     return { ...offer, narrow: await createAclNarrower(this.#deps, link, others, offer.rules) };
   }

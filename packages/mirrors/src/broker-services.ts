@@ -104,6 +104,8 @@ export interface BrokerCalls {
 /** The ACLs of this cluster. */
 export interface LocalAcls {
   readonly isEnforced: () => boolean;
+  /** Returns a sentence about each of these ACLs that can never match. */
+  readonly unmatchable: (acls: readonly Acl[]) => string[];
   /** Makes the metadata record for an ACL that a mirror has copied. Throws an ApiError if the ACL is invalid. */
   readonly recordOf: (acl: Acl, mirror: string) => AclMetadataRecord;
   /** Commits the ACL records that `decide` returns. It may call `decide` more than once. */

@@ -7,6 +7,8 @@ import type { Acl } from '@relevo/base/rights';
 import type { ClusterImage } from '@relevo/controller/image';
 import { parseAclActionAndResource } from '@relevo/controller/parts/security';
 import type { AclMetadataRecord } from '@relevo/controller/parts/security';
+import { validateMetadataRecord } from '@relevo/controller/records';
+import type { LocalAcls } from './broker-services.ts';
 import { formatMessageWithNames } from './copy-support.ts';
 import type { MirrorLink } from './mirror-link.ts';
 import { sendRelevoRequestToMirrorSource } from './moments/ask-source.ts';
@@ -20,12 +22,26 @@ export interface CopyableAcls {
 
 /** Returns the source's ACLs that may be copied. `listed` is the source's response to DescribeAcls. */
 export async function copyableAcls(
-  image: () => ClusterImage,
+  { image, acls }: { readonly image: () => ClusterImage; readonly acls: LocalAcls },
   link: MirrorLink,
   listed: readonly Acl[],
 ): Promise<CopyableAcls> {
   const { rules, warnings } = await furtherRules(image, link);
-  return { rules: [...listed, ...rules], warnings };
+  const all = [...listed, ...rules];
+  // An ACL that cannot be stored here, as one with a pasted tab, would stop the copying of all others.
+  const isJunk = (rule: Acl): boolean =>
+    validateMetadataRecord({ ...rule, kind: 'accessRule', removed: false }) !== undefined &&
+    acls.unmatchable([rule]).length > 0;
+  return {
+    rules: all.filter((rule) => !isJunk(rule)),
+    warnings: [
+      ...warnings,
+      ...formatMessageWithNames(
+        'some ACLs can never match, so correct them at the source',
+        acls.unmatchable(all).map((text) => `(${text})`),
+      ),
+    ],
+  };
 }
 
 /**

@@ -32,6 +32,14 @@ export const PROTOCOLS: readonly Job[] = [
     about: [...KAFKA, ...LOGINS],
     needs: CLIENTS,
   }),
+  tests('long-acl-rules', [45, 1.2], 'long test/interop/acl-rules', {
+    about: [
+      'packages/node/src/security/{subnets,unmatchable-acls}',
+      'packages/services/src/security/acl-authorizer',
+      'packages/mirrors/src/copyable-acls',
+    ],
+    needs: ['java'],
+  }),
   tests('long-without-controllers', [160, 0.4], 'long test/interop/without-controllers', {
     about: [
       'packages/replicas/src/{lease,extended-leases}',

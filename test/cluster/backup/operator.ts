@@ -28,6 +28,9 @@ export async function operate(store: string, { brokers = 1, settings = {}, env =
   };
   return {
     cluster,
+    /** For words with spaces, and for any exit code. */
+    run: (words: string[]) =>
+      relevo(words, { env: { RELEVO_BOOTSTRAP: cluster.bootstrap.join(), ...env } }),
     /** These return both streams. */
     ok: (line: string, options = {}) => run(0, line, options),
     fails: (line: string, exitCode = 1) => run(exitCode, line),

@@ -1,4 +1,5 @@
 /** `relevo acl`: who may do what. */
+import { isIP } from 'node:net';
 import { ANONYMOUS_USER_NAME, aclKey } from '@relevo/base/rights';
 import type { Suggestions } from '@relevo/client';
 import { CLIENT_ID_PLACEHOLDER } from '@relevo/domain/mqtt-rules';
@@ -9,7 +10,7 @@ import {
   type CommandContext,
   type ProcessHost,
 } from '../context.ts';
-import { CommandError, EXIT_CODES, type ExitCode } from '../exit-codes.ts';
+import { CommandError, EXIT_CODES, usageError, type ExitCode } from '../exit-codes.ts';
 import { formatTable } from '../cli-output.ts';
 import { parseAndPrintTimestampOption } from '../position.ts';
 import { trackDeadLetterAclChanges, withDeadLetterAclLines } from '../security/affected-queues.ts';
@@ -156,6 +157,8 @@ async function why(
   name: string | undefined,
   options: AclRuleFlags & { readonly tokenRole?: readonly string[] },
 ): Promise<ExitCode> {
+  if (options.host !== undefined && options.host !== '*' && isIP(options.host) === 0)
+    throw usageError('--host: ask about one IP address');
   const question = {
     ...onlyUser(name),
     ...aclPermissionsFromFlags(options),

@@ -1,6 +1,8 @@
 /** Checks TLS certificates, and warns of lax settings that are meant only for migrating to a secured cluster. */
+import { unmatchableAclWarnings } from '@relevo/node/security/unmatchable-acls';
 import type { NodeDescription } from '@relevo/rpc/gen/client/metadata';
 import { deadLetterRightText } from '../security/affected-queues.ts';
+import { aclCommandLine } from '../security/rule-options.ts';
 import { isoTime } from '../time.ts';
 import { nodesReachedByDoctor, type DoctorClusterFacts } from './facts.ts';
 import { problemFinding, okFinding, type DoctorFinding } from './findings.ts';
@@ -69,6 +71,18 @@ export function diagnoseAcls(facts: DoctorClusterFacts): DoctorFinding[] {
   return isEnforced && findings.length === 0
     ? [okFinding('rights', 'cluster', 'enforced')]
     : findings;
+}
+
+export function diagnoseUnmatchableAcls({ given }: DoctorClusterFacts): DoctorFinding[] {
+  return (given.find((one) => one.acls !== undefined)?.acls ?? []).flatMap((acl) =>
+    unmatchableAclWarnings([acl]).map((found) => {
+      const removal = /^(User|Role):./.test(acl.principal)
+        ? `with: ${aclCommandLine({ connection: {} }, acl.deny ? 'revoke --denial' : 'revoke', acl, [acl])}`
+        : 'in the console, or with kafka-acls';
+      const change = `add the rule that was meant, then remove this one ${removal}`;
+      return problemFinding('warn', 'rights', 'cluster', { found, change });
+    }),
+  );
 }
 
 export function diagnoseDeadLetterAcls({ given }: DoctorClusterFacts): DoctorFinding[] {

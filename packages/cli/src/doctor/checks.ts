@@ -24,7 +24,12 @@ import {
 import { diagnoseAbandoned } from './check-abandoned.ts';
 import { diagnoseGroupsAndQueues } from './check-readers.ts';
 import { diagnoseSchedules } from './check-schedules.ts';
-import { diagnoseCertificates, diagnoseDeadLetterAcls, diagnoseAcls } from './check-security.ts';
+import {
+  diagnoseCertificates,
+  diagnoseDeadLetterAcls,
+  diagnoseAcls,
+  diagnoseUnmatchableAcls,
+} from './check-security.ts';
 import {
   diagnoseAdvertisedAddresses,
   diagnoseBootstrapAddresses,
@@ -61,5 +66,6 @@ export const runDoctorChecks = (facts: DoctorClusterFacts): readonly DoctorFindi
   ...diagnoseCertificates(facts),
   ...diagnoseAcls(facts),
   ...diagnoseDeadLetterAcls(facts),
+  ...diagnoseUnmatchableAcls(facts),
   ...diagnoseRoundTripTimes(facts),
 ];

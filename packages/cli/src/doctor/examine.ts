@@ -6,6 +6,7 @@ import { isIP } from 'node:net';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { RpcError } from '@relevo/base/ports';
 import type { RpcChannel, Method } from '@relevo/base/ports';
+import type { Acl } from '@relevo/base/rights';
 import type { ConnectionSecurity } from '@relevo/client/internal';
 import {
   AdminService,
@@ -28,7 +29,11 @@ import type {
   TopicMetadata,
 } from '@relevo/rpc/gen/client/metadata';
 import { SchedulesService } from '@relevo/rpc/gen/client/schedules';
-import { SecurityService, checkRightsRequest } from '@relevo/rpc/gen/client/security';
+import {
+  SecurityService,
+  checkRightsRequest,
+  describeSecurityRequest,
+} from '@relevo/rpc/gen/client/security';
 import { VERSION } from '@relevo/base/version';
 import { createCliRpcTransport } from '../security/credentials.ts';
 import { hasRoomForCopies } from './check-copies.ts';
@@ -136,6 +141,14 @@ class FactCollector {
         isControlled && hasRules
           ? await this.#ask(channel, SecurityService.listDeadLetterRights, {})
           : {};
+      const rules =
+        isControlled && hasRules
+          ? await this.#ask(
+              channel,
+              SecurityService.describeSecurity,
+              describeSecurityRequest({ acls: true }),
+            )
+          : {};
       const archive = isControlled ? await this.#askArchive(channel) : undefined;
       const mirrors = isControlled
         ? await this.#ask(
@@ -167,6 +180,8 @@ class FactCollector {
         zones,
         defaults,
         deadLetterRights: rights.answer?.queues,
+        // The cast is safe, because brokers store only ACLs with valid actions and resource types.
+        acls: rules.answer?.acls as readonly Acl[] | undefined,
       };
     });
   }

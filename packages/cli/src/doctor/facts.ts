@@ -1,5 +1,5 @@
 /** The facts that the doctor has collected: plain data, so that the judging code is easy to test. */
-import type { DeadLetterRight } from '@relevo/base/rights';
+import type { Acl, DeadLetterRight } from '@relevo/base/rights';
 import type {
   DeletedTopic,
   DescribeClusterResponse,
@@ -136,6 +136,8 @@ export interface BootstrapBrokerClusterReport {
   readonly frozenTopics?: readonly string[] | undefined;
   /** Whether ACLs let each share group write to its dead-letter topic. Undefined without ACLs or on old brokers. */
   readonly deadLetterRights?: readonly DeadLetterRight[] | undefined;
+  /** Undefined without ACLs, or if the user may not list them. */
+  readonly acls?: readonly Acl[] | undefined;
   /** The cluster's settings for the replicas of new topics, by name. Undefined if they are not needed or hidden. */
   readonly defaults?: ReadonlyMap<string, string> | undefined;
   /** Input for the checks of availability zones (racks). Undefined if those checks are skipped. */

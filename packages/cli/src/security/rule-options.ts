@@ -1,5 +1,4 @@
 /** Parses the arguments of `relevo acl` into ACLs, and formats ACLs as such arguments. */
-import { isIP } from 'node:net';
 import { InvalidArgumentError, type Command } from 'commander';
 import { ACL_ACTIONS, ACL_CLUSTER_RESOURCE_NAME, ACL_RESOURCE_TYPES } from '@relevo/base/rights';
 import type { RightPattern, Tasks } from '@relevo/client';
@@ -82,10 +81,7 @@ export const withAclRuleOptions = (command: Command): Command =>
       'one right on all names that begin like this',
       rights(true),
     )
-    .option('--host <ip>', 'from this IP address', (host) => {
-      if (host === '*' || isIP(host) !== 0) return host;
-      throw new InvalidArgumentError('Use one IP address.');
-    })
+    .option('--host <ip>', 'from this IP address; a rule may have a subnet, such as 10.0.0.0/8')
     .addHelpText(
       'after',
       "\nTasks may be repeated. In their names, '*' is all, and 'shop.*' all that begin with \"shop.\".\nA level of an MQTT filter may be {user} or {clientId}.",

@@ -40,7 +40,7 @@ export interface Grant extends Tasks, AdminCallOptions {
   /** The user that the rules are for; `*` is everybody. Give either this or `role`. */
   readonly user?: string;
   readonly role?: string;
-  /** Limits the rules to clients with this IP address. Default: any address. */
+  /** Limits the rules to clients with this IP address, or in a subnet such as `10.0.0.0/8`. Default: any address. */
   readonly host?: string;
 }
 

@@ -3,8 +3,9 @@
  * of denying them.
  */
 import { escapeControlCharacters } from '@relevo/base/printable';
-import { ANONYMOUS_USER_NAME, aclCoversAction } from '@relevo/base/rights';
+import { ANONYMOUS_USER_NAME, aclCoversAction, validatePrincipalName } from '@relevo/base/rights';
 import type { Acl, Right } from '@relevo/base/rights';
+import { isTopicName } from '@relevo/base/topic-name';
 import type { AuditEvent } from '@relevo/domain/audit-event';
 import {
   CLIENT_ID_PLACEHOLDER,
@@ -27,8 +28,8 @@ export interface Suggestions {
     readonly user: string;
     /**
      * `anonymous`: the client had not logged in. `denied`: a deny rule forbids the right. `name`:
-     * the user or resource name cannot go into a rule, as it is empty, too long, unprintable or a
-     * wildcard.
+     * the user or resource name cannot go into a rule, as it is empty, too long, unprintable,
+     * invalid or a wildcard.
      */
     readonly reason: 'anonymous' | 'denied' | 'name';
   })[];
@@ -77,7 +78,12 @@ export async function suggestAclsFromAuditLog(
   for await (const { kind, user = onlyUser, host = '', clientId = '', right, count } of events) {
     if ((kind !== 'wouldDeny' && kind !== 'dropped') || user !== (onlyUser ?? user)) continue;
     if (user === undefined || right === undefined) unknownEvents += count;
-    else if (!isExact(user) || !isExact(right.name) || !fitsMqttRule(right))
+    else if (
+      !isExact(user) ||
+      !isExact(right.name) ||
+      !fitsMqttRule(right) ||
+      !canMatch(user, right)
+    )
       skip(user, right, 'name');
     else {
       const pattern = patternOf(right, user, clientId);
@@ -114,6 +120,9 @@ const isExact = (name: string): boolean =>
   name !== '*' &&
   name.length < NAME_LENGTH_CUT &&
   escapeControlCharacters(name) === name;
+
+const canMatch = (user: string, { type, name }: Right): boolean =>
+  validatePrincipalName(user) === undefined && (type !== 'topic' || isTopicName(name));
 
 const fitsMqttRule = (right: Right): boolean =>
   right.type !== 'mqttTopic' ||

@@ -51,7 +51,8 @@ export type SupportedFeatures = ReadonlyMap<string, FeatureLevelRange>;
  * - 21: `lastRun` records, which pause deletion by age after a gap.
  * - 22: names and retries of jobs.
  * - 23: unfinished work is kept: lasting offsets of groups, exact states of failed and deleted jobs,
- *   and retention that counts from a record's arrival; `folderTenure` records.
+ *   and retention that counts from a record's arrival; `folderTenure` records; subnets in
+ *   ACLs; `endedSession` records.
  */
 export const METADATA_VERSION = 'metadata.version';
 
@@ -219,6 +220,9 @@ export const JOB_NAMES_FEATURE_LEVEL = 22;
 
 /** From this feature level on, brokers store and report what keeps the unfinished work of groups and queues. */
 export const KEPT_WORK_LEVEL = 23;
+
+/** From this feature level on, all brokers enforce subnets in ACLs, and refuse tokens that were logged out. */
+export const SUBNETS_AND_LOG_OUTS_LEVEL = 23;
 
 /** Whether the cluster writes a history into its folder in the object store, which needs `folderTenure` records. */
 export const supportsFolderHistory = ({

@@ -6,6 +6,7 @@ import {
   MQTT_FEATURE_LEVEL,
   SCHEMA_REGISTRY_FEATURE_LEVEL,
   SECURITY_FEATURE_LEVEL,
+  SUBNETS_AND_LOG_OUTS_LEVEL,
   finalizedFeatureLevel,
 } from './features.ts';
 import type { ClusterImage } from '../image.ts';
@@ -25,17 +26,25 @@ export function checkSecurityFeatureLevel(
   records: readonly SecurityChange[] = [],
 ): void {
   const level = finalizedFeatureLevel(features, METADATA_VERSION);
-  const types = records.map((one) => one.kind === 'accessRule' && one.type);
-  const [what, needed] = types.includes('subject')
-    ? ['rules for subjects', SCHEMA_REGISTRY_FEATURE_LEVEL]
-    : types.includes('mqttTopic')
-      ? ['rules for MQTT', MQTT_FEATURE_LEVEL]
-      : ['users, rights and quotas', SECURITY_FEATURE_LEVEL];
+  const [what, needed] = records
+    .map(levelNeededBy)
+    .reduce((most, one) => (one[1] > most[1] ? one : most), ANY_CHANGE);
   if (level >= needed) return;
   throw new ApiError(
     'UNSUPPORTED_VERSION',
     `${what} need ${METADATA_VERSION} ${needed}, and the cluster uses ${level}: upgrade all nodes first`,
   );
+}
+
+const ANY_CHANGE = ['users, rights and quotas', SECURITY_FEATURE_LEVEL] as const;
+
+function levelNeededBy(record: SecurityChange): readonly [what: string, level: number] {
+  if (record.kind !== 'accessRule') return ANY_CHANGE;
+  // A mirror's subnet is stored at any level. Without it, no broker would enforce that denial.
+  if (record.host.includes('/') && !record.removed && record.mirror === undefined)
+    return ['rules for subnets', SUBNETS_AND_LOG_OUTS_LEVEL];
+  if (record.type === 'subject') return ['rules for subjects', SCHEMA_REGISTRY_FEATURE_LEVEL];
+  return record.type === 'mqttTopic' ? ['rules for MQTT', MQTT_FEATURE_LEVEL] : ANY_CHANGE;
 }
 
 export function decideAlterSecurity(

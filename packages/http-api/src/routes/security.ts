@@ -20,7 +20,7 @@ const right = {
 const rule = {
   principal: resourceNameSchema.describe('User:NAME, Role:NAME, or User:* for everybody.'),
   ...right,
-  host: stringSchema.default('*'),
+  host: stringSchema.default('*').describe('An IP address, a subnet such as 10.0.0.0/8, or *.'),
   prefixed: defaultFalseFlagSchema,
   deny: defaultFalseFlagSchema,
 };

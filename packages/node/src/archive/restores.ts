@@ -45,6 +45,7 @@ import { branchTimeline } from '@relevo/domain/timeline';
 import { TRANSACTIONS_TOPIC } from '@relevo/domain/transactions-topic';
 import { PartitionSeedCodec } from '@relevo/rpc/gen/cluster/archive-objects';
 import type { PartitionBackup, TransactionOutcomes } from '@relevo/rpc/gen/cluster/archive-objects';
+import { unmatchableAclWarnings } from '../security/unmatchable-acls.ts';
 import type { ArchiveDeps } from './archive-deps.ts';
 import { buildRestoreFencingRecords, appendRecordsToBackup } from './client-fences.ts';
 import type { RestoreFencingRecords } from './client-fences.ts';
@@ -176,6 +177,7 @@ export async function restoreCluster(
       .map(({ name }) => `topic "${name}" was erased, and does not come back`),
     ...kept.warnings,
     ...offsets.warnings,
+    ...unmatchableAclWarnings(source.acls.values()),
   ];
   const topics = kept.topics.map((topic) => {
     // The audit topic is restored under another name, because this cluster has its own, or may

@@ -8,7 +8,6 @@ import { SECURITY_CHANGES_MAX } from '@relevo/services/security/security-admin';
 import type { SecurityStateKey } from '@relevo/services/security/security-admin';
 import {
   buildAclMetadataRecord,
-  checkAclCanMatch,
   roleMemberRecord,
   buildPasswordMetadataRecord,
   buildQuotaMetadataRecord,
@@ -38,20 +37,15 @@ export const securityGrpcRoutes = ({ securityAdmin, passwords }: SecurityService
     await securityAdmin.alter(
       grpcCaller(context),
       parts,
-      (state) => {
-        others.addAcls.forEach(checkAclCanMatch);
-        return [
-          ...securityAdmin.deletionOf(others.deleteUsers, state),
-          ...others.removeAcls.map((acl) => buildAclMetadataRecord(acl, true)),
-          ...others.removeMembers.map((member) => roleMemberRecord(member, true)),
-          ...others.setPasswords.map((password) =>
-            buildPasswordMetadataRecord(passwords, password),
-          ),
-          ...others.addAcls.map((acl) => buildAclMetadataRecord(acl, false)),
-          ...others.addMembers.map((member) => roleMemberRecord(member, false)),
-          ...setQuotas.map((quota) => buildQuotaMetadataRecord(quota, quota.name, quota.rate)),
-        ];
-      },
+      (state) => [
+        ...securityAdmin.deletionOf(others.deleteUsers, state),
+        ...others.removeAcls.map((acl) => buildAclMetadataRecord(acl, true)),
+        ...others.removeMembers.map((member) => roleMemberRecord(member, true)),
+        ...others.setPasswords.map((password) => buildPasswordMetadataRecord(passwords, password)),
+        ...others.addAcls.map((acl) => buildAclMetadataRecord(acl, false)),
+        ...others.addMembers.map((member) => roleMemberRecord(member, false)),
+        ...setQuotas.map((quota) => buildQuotaMetadataRecord(quota, quota.name, quota.rate)),
+      ],
       changeId,
     );
     return {};

@@ -13,6 +13,7 @@ import { SubmittedSchema } from '@relevo/services/schemas/submitted-schema';
 import { loadSchemaParsers } from '@relevo/services/schemas/parsed-schemas';
 import { checkSubjectName } from '@relevo/services/schemas/schema-service';
 import type { SecurityAdmin } from '@relevo/services/security/security-admin';
+import { unmatchableAclWarnings } from '@relevo/node/security/unmatchable-acls';
 import { buildAclMetadataRecord } from '@relevo/services/security/security-records';
 import { listTransactions } from '@relevo/transactions/coordinator/transaction-coordinators';
 import type { TransactionCoordinatorRouter } from '@relevo/transactions/coordinator/transaction-coordinators';
@@ -87,6 +88,7 @@ export function createMirrorServices(deps: Deps): MirrorServices {
     namesInUse: (type) => namesInUse(deps, type),
     acls: {
       isEnforced: () => securityAdmin.mode === 'enforce',
+      unmatchable: unmatchableAclWarnings,
       recordOf: (acl, mirror) => buildAclMetadataRecord(acl, false, mirror),
       alter: (caller, decide) => securityAdmin.alter(caller, ['acls'], decide, '', []),
     },

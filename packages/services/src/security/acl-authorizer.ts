@@ -26,6 +26,8 @@ import {
 } from '@relevo/domain/mqtt-rules';
 import { parseSemicolonSeparatedList } from '@relevo/node/config/security-config';
 import type { SecurityConfig } from '@relevo/node/config/security-config';
+import { parseSubnet } from '@relevo/node/security/subnets';
+import type { Subnet } from '@relevo/node/security/subnets';
 import type { Authorizer, MqttAclResource } from '../core/access.ts';
 import { canonicalHost, userNameOfPrincipal } from '../core/caller.ts';
 import type { Caller } from '../core/caller.ts';
@@ -263,8 +265,19 @@ const namesAll = (rule: string, filter: string): boolean =>
 const namesSome = (rule: string, filter: string): boolean =>
   rule === '*' || mqttFiltersOverlap(rule, filter);
 
-const applies = (rule: Acl, action: AclAction, { host }: Subject): boolean =>
-  aclCoversAction(rule, action) && (rule.host === '*' || canonicalHost(rule.host) === host);
+const applies = (rule: Acl, action: AclAction, { host = '' }: Subject): boolean =>
+  aclCoversAction(rule, action) &&
+  (rule.host === '*' || (HOSTS.get(rule) ?? parseHosts(rule))(host));
+
+/** The clients that each ACL is for. They are kept, so that no request has to parse a host. */
+const HOSTS = new WeakMap<Acl, Subnet>();
+
+function parseHosts(rule: Acl): Subnet {
+  const only = canonicalHost(rule.host);
+  const hosts: Subnet = parseSubnet(rule.host) ?? ((address) => address !== '' && address === only);
+  HOSTS.set(rule, hosts);
+  return hosts;
+}
 
 type ByPrincipal = Map<string, Acl[]>;
 

@@ -4,7 +4,11 @@
  */
 import { ApiError } from '@relevo/base/errors';
 import type { ErrorCode } from '@relevo/base/errors';
-import { ANONYMOUS_USER_NAME, ACL_CLUSTER_RESOURCE_NAME } from '@relevo/base/rights';
+import {
+  ANONYMOUS_USER_NAME,
+  ACL_CLUSTER_RESOURCE_NAME,
+  validatePrincipalName,
+} from '@relevo/base/rights';
 import type { Acl } from '@relevo/base/rights';
 import { SCRAM_ITERATIONS_MAX, SCRAM_ITERATIONS_MIN, SCRAM_MECHANISMS } from '@relevo/base/scram';
 import type { ScramMechanism } from '@relevo/base/scram';
@@ -18,6 +22,7 @@ import type {
 } from '@relevo/controller/parts/security';
 import { validateMetadataRecord } from '@relevo/controller/records';
 import { validateMqttAcl } from '@relevo/domain/mqtt-rules';
+import { whyAclNeverMatches } from '@relevo/node/security/unmatchable-acls';
 import { z } from 'zod';
 import { canonicalHost } from '../core/caller.ts';
 import { toBase64 } from './passwords.ts';
@@ -41,6 +46,8 @@ export function buildPasswordMetadataRecord(
   const { user, iterations, salt, saltedPassword } = wanted;
   const unacceptable = (why: string): ApiError => new ApiError('UNACCEPTABLE_CREDENTIAL', why);
   checkUserIsEditable(passwords, user);
+  const slip = validatePrincipalName(user);
+  if (slip !== undefined && passwords.find(user) === undefined) throw unacceptable(slip);
   const mechanism = mechanismNamed(wanted.mechanism);
   if (iterations < SCRAM_ITERATIONS_MIN || iterations > SCRAM_ITERATIONS_MAX) {
     throw unacceptable(
@@ -99,6 +106,10 @@ export function checkUserIsEditable(passwords: PasswordVerifier, user: string): 
     );
 }
 
+/**
+ * Makes the record that adds or removes an ACL. A client cannot add one that never matches. A mirror
+ * can, because with `allow.everyone.if.no.acl.found` even such an ACL closes its resource.
+ */
 export function buildAclMetadataRecord(
   acl: UnbrandedFields<Acl>,
   removed: boolean,
@@ -113,19 +124,16 @@ export function buildAclMetadataRecord(
   valid(record);
   const problem = record.type === 'mqttTopic' ? validateMqttAcl(record) : undefined;
   if (problem !== undefined) throw invalid(problem);
+  const why = removed || mirror !== undefined ? undefined : whyAclNeverMatches(record);
+  if (why !== undefined) throw invalid(`this rule can never match: ${why}`);
   return record;
 }
 
-/** Throws if the ACL's principal or host can never match a client. Requests in the Kafka protocol skip this check. */
-export function checkAclCanMatch({ principal, host }: UnbrandedFields<Acl>): void {
-  if (!/^(User|Role):./.test(principal) || principal === 'Role:*')
-    throw invalid('the principal must be User:NAME, Role:NAME or User:*');
-  if (host !== '*' && !IP_ADDRESS.safeParse(host).success)
-    throw invalid('the host must be one IP address, or *');
+export function roleMemberRecord({ role, user }: RoleMember, removed: boolean): SecurityRecord {
+  const problem = validatePrincipalName(role) ?? validatePrincipalName(user);
+  if (problem !== undefined && !removed) throw invalid(problem);
+  return valid({ kind: 'roleMember', role, user, removed });
 }
-
-export const roleMemberRecord = ({ role, user }: RoleMember, removed: boolean): SecurityRecord =>
-  valid({ kind: 'roleMember', role, user, removed });
 
 /** Makes the metadata record that sets a quota, or removes it if `rate` is undefined. */
 export function buildQuotaMetadataRecord(

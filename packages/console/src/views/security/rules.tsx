@@ -126,7 +126,12 @@ function AddRule(): VNode {
           <Checkbox label="Also all that begin with it" name="prefixed" />
         </>
       )}
-      <Field label="From host" name="host" placeholder="Any IP address" />
+      <Field
+        label="From host"
+        name="host"
+        placeholder="Any"
+        hint="An IP address, or a subnet such as 10.0.0.0/8."
+      />
     </Dialog>
   );
 }

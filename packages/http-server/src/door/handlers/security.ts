@@ -9,7 +9,6 @@ import { userNameOfPrincipal } from '@relevo/services/core/caller';
 import type { UnauthenticatedClient } from '@relevo/services/security/authenticator';
 import {
   buildAclMetadataRecord,
-  checkAclCanMatch,
   roleMemberRecord,
 } from '@relevo/services/security/security-records';
 import type { RouteHandlers, HttpApiServerDeps } from '../call.ts';
@@ -52,15 +51,12 @@ export function securityHttpRouteHandlers(
       members: [...(await securityAdmin.describe(caller, 'roleMembers')).values()],
     }),
     alterRights: ({ addRules, removeRules, addMembers, removeMembers }, { caller }) =>
-      securityAdmin.alter(caller, ['acls'], () => {
-        addRules.forEach(checkAclCanMatch);
-        return [
-          ...removeRules.map((rule) => buildAclMetadataRecord(rule, true)),
-          ...removeMembers.map((member) => roleMemberRecord(member, true)),
-          ...addRules.map((rule) => buildAclMetadataRecord(rule, false)),
-          ...addMembers.map((member) => roleMemberRecord(member, false)),
-        ];
-      }),
+      securityAdmin.alter(caller, ['acls'], () => [
+        ...removeRules.map((rule) => buildAclMetadataRecord(rule, true)),
+        ...removeMembers.map((member) => roleMemberRecord(member, true)),
+        ...addRules.map((rule) => buildAclMetadataRecord(rule, false)),
+        ...addMembers.map((member) => roleMemberRecord(member, false)),
+      ]),
     setPassword: ({ user, password }, { caller }) =>
       securityAdmin.setPassword(caller, user, password),
     deleteUser: ({ user }, { caller }) =>
