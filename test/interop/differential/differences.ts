@@ -203,6 +203,10 @@ export const SECURED_DIFFERENCES: readonly Difference[] = [
     /^(CreateAcls|AlterClientQuotas|AlterUserScramCredentials) .*(=odd|salt=empty)$/,
     refusedWith(/INVALID_REQUEST|UNACCEPTABLE_CREDENTIAL/),
   ]),
+  ...rows('Rules that can never match', [
+    /^CreateAcls .*creations\.(host=|resourceName=(odd bytes|250 long))/,
+    refusedWith(/INVALID_REQUEST/),
+  ]),
   ...rows('Connections per user', [
     /^AlterClientQuotas .*=connection_creation_rate/,
     onlyKafkaRefuses,
@@ -249,6 +253,7 @@ export const ALLOWED_STOPS: Readonly<Record<string, readonly RegExp[]>> = {
     /^batches (size: 32 MiB \+ 1|times without a limit for the future)/,
     /^settings .*"NaN"/,
     /^(IncrementalAlterConfigs|CreateAcls|AlterClientQuotas|AlterUserScramCredentials) .*(=odd|salt=empty)$/,
+    /^CreateAcls .*creations\.(host=|resourceName=(odd bytes|250 long))/,
     /^AlterShareGroupOffsets .*startOffset=(-|min)/,
     /^WriteTxnMarkers /,
     /^IncrementalAlterConfigs v1 librdkafka/,

@@ -1,5 +1,7 @@
 /** The users of the cases about rights, with their ACLs: simple ones, and random ones from a seed. */
 import { createHash } from 'node:crypto';
+import { aclFromKafkaBinding } from '@relevo/kafka-protocol/acl-bindings';
+import { whyAclNeverMatches } from '@relevo/node/security/unmatchable-acls';
 import { CREDENTIAL } from './login.ts';
 import type { Scene } from './scene.ts';
 
@@ -119,7 +121,7 @@ export async function createUser(
     [TYPES.group]: scenes.map(({ group }) => group),
     [TYPES.transaction]: scenes.map(({ transactionalId }) => transactionalId),
   };
-  const creations = (USERS.get(user) ?? []).flatMap(({ type, pattern = 'wildcard', ...rule }) => {
+  const all = (USERS.get(user) ?? []).flatMap(({ type, pattern = 'wildcard', ...rule }) => {
     const names = {
       wildcard: ['*'],
       literal: literals[type] ?? [],
@@ -137,6 +139,8 @@ export async function createUser(
       permissionType: rule.denies === true ? 2 : 3,
     }));
   });
+  // Relevo refuses the others. Kafka's answers were recorded with them, which shows that they match nothing.
+  const creations = all.filter((one) => whyAclNeverMatches(aclFromKafkaBinding(one)) === undefined);
   for (let at = 0; at < creations.length; at += ACLS_PER_REQUEST)
     await admin.must('CreateAcls', { creations: creations.slice(at, at + ACLS_PER_REQUEST) });
   await admin.must('AlterUserScramCredentials', { upsertions: [{ name, ...CREDENTIAL }] });
