@@ -9,6 +9,7 @@ import { Icon } from './components/icon.tsx';
 import type { ChildrenProps } from './components/layout.tsx';
 import { usePath } from './lib/router.ts';
 import { toggleTheme } from './lib/theme.ts';
+import { logOut } from './views/log-out.tsx';
 
 export function ConsoleShell({
   session,
@@ -53,7 +54,11 @@ export function ConsoleShell({
             <Icon name="theme" />
           </button>
           {storedBearerToken.value !== '' && (
-            <button aria-label="Log out" title="Log out" onClick={() => storedBearerToken.set('')}>
+            <button
+              aria-label="Log out"
+              title="Log out"
+              onClick={() => void logOut(storedBearerToken.value)}
+            >
               <Icon name="leave" />
             </button>
           )}

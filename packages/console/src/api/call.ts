@@ -10,12 +10,13 @@ import { CONSOLE_API_ROUTES, type ApiRouteName } from './routes.ts';
 
 const HEARTBEAT_TIMEOUT_MS = 5_000;
 const TIMEOUT_MS = 60_000;
-/** The POST routes that change nothing, and so are safe to retry. */
+/** The routes besides GET that are safe to retry. */
 const HARMLESS: readonly ApiRouteName[] = [
   'checkRights',
   'checkSchema',
   'searchRecords',
   'createSession',
+  'deleteSession',
 ];
 
 export class ApiError extends Error {

@@ -56,6 +56,7 @@ export const CONSOLE_API_ROUTES = {
   listViolations: ['GET', '/v1/topics/{topic}/violations'],
   describeSession: ['GET', '/v1/session'],
   createSession: ['POST', '/v1/session'],
+  deleteSession: ['DELETE', '/v1/session'],
   checkRights: ['POST', '/v1/session/rights'],
   describeSecurity: ['GET', '/v1/security'],
   alterRights: ['PATCH', '/v1/security'],

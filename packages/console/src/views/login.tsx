@@ -7,6 +7,7 @@ import { Field, useSubmit, type FormFields } from '../components/fields.tsx';
 import { Icon } from '../components/icon.tsx';
 import { useTitle } from '../components/layout.tsx';
 import { EmptyState, Notice } from '../components/states.tsx';
+import { LogOutNotice } from './log-out.tsx';
 
 export function Login({ logins }: Pick<HttpRouteOutput<'describeSession'>, 'logins'>): VNode {
   const ways = logins.filter((way) => way !== 'certificate');
@@ -35,6 +36,7 @@ export function Login({ logins }: Pick<HttpRouteOutput<'describeSession'>, 'logi
         Log in to Relevo
       </h1>
       <p class="muted">The cluster at {location.host}</p>
+      <LogOutNotice />
       {way === 'password' ? (
         <>
           <Field label="User" name="user" autocomplete="username" required />

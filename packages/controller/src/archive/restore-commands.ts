@@ -258,6 +258,7 @@ export function restoredMinInsyncRacksMax(image: ClusterImage, defaults: TopicSe
 const IS_RESTORED: Readonly<Record<MetadataRecordKind, boolean>> = {
   userCredential: true,
   userDeletion: true,
+  endedSession: true,
   accessRule: true,
   roleMember: true,
   clientQuota: true,

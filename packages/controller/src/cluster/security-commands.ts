@@ -39,6 +39,7 @@ export function checkSecurityFeatureLevel(
 const ANY_CHANGE = ['users, rights and quotas', SECURITY_FEATURE_LEVEL] as const;
 
 function levelNeededBy(record: SecurityChange): readonly [what: string, level: number] {
+  if (record.kind === 'endedSession') return ['log-outs', SUBNETS_AND_LOG_OUTS_LEVEL];
   if (record.kind !== 'accessRule') return ANY_CHANGE;
   // A mirror's subnet is stored at any level. Without it, no broker would enforce that denial.
   if (record.host.includes('/') && !record.removed && record.mirror === undefined)
@@ -52,6 +53,8 @@ export function decideAlterSecurity(
   { id, records }: AlterSecurity,
 ): ControllerDecision<EmptyAnswer> {
   checkSecurityFeatureLevel(image, records);
+  // A log-out is safe to repeat. Any user can make one, so it must not displace the ids of other changes.
+  if (records[0]?.kind === 'endedSession') return { records, atomic: true, response: {} };
   const mark = { kind: 'appliedChange', id } as const;
   const problem = validateMetadataRecord(mark);
   if (problem !== undefined) throw new ApiError('INVALID_REQUEST', problem);

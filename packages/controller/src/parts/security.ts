@@ -1,4 +1,4 @@
-/** The part of the cluster metadata that holds users, ACLs and quotas. */
+/** The part of the cluster metadata that holds users, ACLs, quotas and log-outs. */
 import { joinAsProseList } from '@relevo/base/list-text';
 import { ACL_ACTIONS, ACL_RESOURCE_TYPES, aclKey } from '@relevo/base/rights';
 import type { Acl, Right } from '@relevo/base/rights';
@@ -59,6 +59,14 @@ export interface Quota extends QuotaEntity {
   readonly rate: string;
 }
 
+/** A token whose user has logged out. It is kept until it has expired. */
+export interface EndedSession {
+  /** A hash of the token. */
+  readonly id: string;
+  readonly user: string;
+  readonly expiresMs: number;
+}
+
 type Put<Kind, Entry> = Entry & { readonly kind: Kind; readonly removed: boolean };
 
 /**
@@ -71,7 +79,8 @@ export type SecurityRecord =
   | Put<'userCredential', UserScramCredential>
   | AclMetadataRecord
   | Put<'roleMember', RoleMember>
-  | Put<'clientQuota', Quota>;
+  | Put<'clientQuota', Quota>
+  | Put<'endedSession', EndedSession>;
 
 export type SecurityChange = SecurityRecord | UserDeletion;
 
@@ -82,6 +91,8 @@ export interface SecurityState {
   readonly roleMembers: ReadonlyMap<string, Put<'roleMember', RoleMember>>;
   /** The client quotas, by `quotaKey`. */
   readonly quotas: ReadonlyMap<string, Put<'clientQuota', Quota>>;
+  /** The tokens that were logged out, by `id`. */
+  readonly endedSessions: ReadonlyMap<string, Put<'endedSession', EndedSession>>;
 }
 
 export const credentialKey = ({
@@ -100,6 +111,7 @@ export const SECURITY_METADATA_FIELDS: MetadataFieldDefinitions<SecurityState, S
   acls: { empty: new Map(), snapshot: ({ acls }) => entriesOf(acls) },
   roleMembers: { empty: new Map(), snapshot: ({ roleMembers }) => entriesOf(roleMembers) },
   quotas: { empty: new Map(), snapshot: ({ quotas }) => entriesOf(quotas) },
+  endedSessions: { empty: new Map(), snapshot: ({ endedSessions }) => entriesOf(endedSessions) },
 };
 
 export const SECURITY_METADATA_RECORDS: MetadataRecordDefinitions<
@@ -160,6 +172,13 @@ export const SECURITY_METADATA_RECORDS: MetadataRecordDefinitions<
         : `${name} must be a number above 0`),
     replay(record, { state, writable }) {
       state.quotas = put(writable(state.quotas), quotaKey(record), record);
+    },
+  },
+  endedSession: {
+    parse: (fields) => ({ ...fields, kind: 'endedSession' }),
+    validate: ({ id }) => validateTextLength('the id of the session', id, 1),
+    replay(record, { state, writable }) {
+      state.endedSessions = put(writable(state.endedSessions), record.id, record);
     },
   },
 };

@@ -65,9 +65,16 @@ export const SECURITY_ROUTES = {
     method: 'POST',
     path: '/v1/session',
     summary:
-      'Trade a Basic login for a Bearer token of this API. It ends after 12 hours, or when the password changes',
+      'Trade a Basic login for a Bearer token of this API. It ends after 12 hours, at a log-out, or when the password changes',
     input: z.strictObject({}),
     output: z.object({ token: stringSchema, expiresMs: numberSchema }),
+  },
+  deleteSession: {
+    method: 'DELETE',
+    path: '/v1/session',
+    summary: 'Log out: end the Bearer token of this request, also a JWT, at every broker',
+    input: z.strictObject({}),
+    output: emptyObjectSchema,
   },
   checkRights: {
     method: 'POST',

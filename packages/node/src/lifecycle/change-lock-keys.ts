@@ -42,6 +42,7 @@ export const securityLockKeys = (
 
 function pathOf(record: SecurityChange): AdminChangeLockKey {
   if (record.kind === 'clientQuota') return ['quotas', quotaKey(record)];
+  if (record.kind === 'endedSession') return ['sessions', record.id];
   const owner = ['rights', record.kind === 'accessRule' ? record.principal : `User:${record.user}`];
   if (record.kind === 'userDeletion' || record.removed) return owner;
   if (record.kind === 'accessRule') return [...owner, aclKey(record)];

@@ -275,7 +275,12 @@ export class Authenticator {
         Buffer.from(this.#ticketOf(credential, expiresMs)),
       );
     const proven = await this.logInWithProof(applicant, 'PLAIN', credential, isRight);
-    const login = { ...proven, expiresMs, isTicket: true };
+    const login = {
+      ...proven,
+      expiresMs,
+      issuedMs: expiresMs - TICKET_MS,
+      tokenId: this.#idOf(ticket),
+    };
     this.#deps.sessions.check(login);
     return login;
   }
@@ -300,16 +305,20 @@ export class Authenticator {
     try {
       if (tokens === undefined)
         throw authenticationError('this cluster takes no tokens: log in with a password');
-      return this.#checkAndAuditLogin(
-        applicant,
-        'OAUTHBEARER',
-        this.#loginOf(await tokens.verify(token)),
-      );
+      return this.#checkAndAuditLogin(applicant, 'OAUTHBEARER', {
+        ...this.#loginOf(await tokens.verify(token)),
+        tokenId: this.#idOf(token),
+      });
     } catch (error) {
       if (!(error instanceof ApiError) || error.retriable) throw error;
       await this.#delay(startMs);
       throw this.refused(applicant, 'OAUTHBEARER', error);
     }
+  }
+
+  /** Identifies a token without its signature, because anybody can write a JWT's signature in another valid way. */
+  #idOf(token: string): string {
+    return this.#deps.cryptography.sha256Base64(token.slice(0, token.lastIndexOf('.')));
   }
 
   /** Records a failed login, and returns its error. */

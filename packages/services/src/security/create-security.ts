@@ -133,8 +133,9 @@ export function createSecurity(
       const { image: before, mode } = seen;
       seen = { image: now, mode: current.mode };
       const isNewMode = mode !== current.mode;
-      const hasNewPasswords = before.credentials !== now.credentials;
-      if (isOn() && (isNewMode || hasNewPasswords)) sessions.sweep();
+      const mayEndLogins =
+        before.credentials !== now.credentials || before.endedSessions !== now.endedSessions;
+      if (isOn() && (isNewMode || mayEndLogins)) sessions.sweep();
       if (isNewMode) audit.flush();
       if (
         isNewMode ||

@@ -2,7 +2,8 @@
  * Tracks the open connections and streams (sessions) of authenticated clients, so that revoked
  * access really ends (invariant A1). A session is ended:
  *
- * - at once, if its password is deleted or changed, or it loses a read permission that it has used;
+ * - at once, if its password is deleted or changed, its token is logged out, or it loses a read
+ *   permission that it has used;
  * - at the next periodic check, if its token has expired;
  * - if this node may have missed a revocation, because it could not confirm for
  *   `security.stale.metadata.max.ms` that its metadata is up to date. Successful heartbeats do not
@@ -12,7 +13,7 @@ import { ApiError } from '@relevo/base/errors';
 import type { ErrorCode } from '@relevo/base/errors';
 import { unadjustedMachineClock, isWallClockSettled } from '@relevo/base/ports';
 import type { InjectableIoPorts, Principal, TimerHandle } from '@relevo/base/ports';
-import type { UserScramCredential } from '@relevo/controller/parts/security';
+import type { SecurityState, UserScramCredential } from '@relevo/controller/parts/security';
 import type { MetadataFreshness } from '@relevo/node/lifecycle/metadata-freshness';
 import type { AccessControl } from '../core/access.ts';
 import type { PasswordVerifier } from './passwords.ts';
@@ -34,8 +35,10 @@ export interface AuthenticatedLogin {
   readonly credential?: UserScramCredential;
   /** When the login expires, in ms since 1970. */
   readonly expiresMs?: number;
-  /** Whether this cluster has issued the token, so that it expires by the cluster's time. */
-  readonly isTicket?: boolean;
+  /** Identifies the login's token, if it has one. */
+  readonly tokenId?: string;
+  /** When this cluster has issued the token, if it has. Such a token expires by the cluster's time. */
+  readonly issuedMs?: number;
 }
 
 export interface ConnectionAuthSession {
@@ -53,6 +56,7 @@ export interface RevocableAuthSessionTrackerDeps extends Pick<
   readonly isBroker: boolean;
   /** Whether the cluster refuses clients because it is waiting to be restored from a backup. Default: false. */
   readonly awaitsRestore?: () => boolean;
+  readonly image: () => Pick<SecurityState, 'endedSessions'>;
   readonly access: AccessControl;
   readonly passwords: PasswordVerifier;
   readonly freshness: Pick<MetadataFreshness, 'isInformed' | 'isCurrent' | 'untilCurrent'>;
@@ -60,6 +64,7 @@ export interface RevocableAuthSessionTrackerDeps extends Pick<
 
 export class RevocableAuthSessionTracker {
   readonly #staleMs: number;
+  readonly #startMs: number;
   readonly #deps: RevocableAuthSessionTrackerDeps;
   readonly #open = new Set<{
     login: AuthenticatedLogin;
@@ -75,6 +80,7 @@ export class RevocableAuthSessionTracker {
 
   constructor(staleMs: number, deps: RevocableAuthSessionTrackerDeps) {
     this.#staleMs = staleMs;
+    this.#startMs = deps.clock.monotonicMs();
     this.#deps = deps;
   }
 
@@ -182,9 +188,10 @@ export class RevocableAuthSessionTracker {
     principal,
     credential,
     expiresMs,
-    isTicket,
+    tokenId,
+    issuedMs,
   }: AuthenticatedLogin): ApiError | undefined {
-    const { passwords, clock, access } = this.#deps;
+    const { passwords, clock, access, image, freshness } = this.#deps;
     if (credential !== undefined && !passwords.isCurrent(credential)) {
       return new ApiError(
         'SASL_AUTHENTICATION_FAILED',
@@ -192,9 +199,21 @@ export class RevocableAuthSessionTracker {
       );
     }
     const judge =
-      isTicket === true && isWallClockSettled(clock) ? clock : unadjustedMachineClock(clock);
+      issuedMs !== undefined && isWallClockSettled(clock) ? clock : unadjustedMachineClock(clock);
     if (expiresMs !== undefined && judge.wallMs() >= expiresMs) {
       return new ApiError('SASL_AUTHENTICATION_FAILED', 'the token has expired: get a new one');
+    }
+    if (tokenId !== undefined && image().endedSessions.has(tokenId))
+      return new ApiError('SASL_AUTHENTICATION_FAILED', 'the token was logged out: log in again');
+    if (issuedMs !== undefined && !freshness.isInformed) {
+      // A token from before this node's start may have been logged out meanwhile. If the controllers
+      // stay away, the admin must log in again, which needs no metadata.
+      const upMs = clock.monotonicMs() - this.#startMs;
+      const why = 'this node has restarted without the controllers: log in again';
+      if (issuedMs < clock.wallMs() - upMs)
+        return upMs < this.#staleMs
+          ? this.staleness
+          : new ApiError('SASL_AUTHENTICATION_FAILED', why);
     }
     const needsMetadata =
       principal.kind === 'user' ? principal.isAdmin !== true : access.mode === 'enforce';

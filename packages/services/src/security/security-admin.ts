@@ -1,5 +1,5 @@
 /** Describes and changes users, rights and quotas. */
-import type { Cryptography, Random } from '@relevo/base/ports';
+import type { Clock, Cryptography, Random } from '@relevo/base/ports';
 import type { DeadLetterRight, Right } from '@relevo/base/rights';
 import {
   SCRAM_ITERATIONS_MIN,
@@ -29,8 +29,10 @@ import type { Caller } from '../core/caller.ts';
 import { deadLetterPrincipalMayWrite } from '../core/owners.ts';
 import { checkRequestEntryCount } from '../core/request-limits.ts';
 import type { AclAuthorizer, AclVerdict } from './acl-authorizer.ts';
+import { logOutRecords } from './log-outs.ts';
 import { toBase64 } from './passwords.ts';
 import type { PasswordVerifier } from './passwords.ts';
+import type { AuthenticatedLogin } from './revocable-auth-session-tracker.ts';
 import {
   checkUserIsEditable,
   parseOrInvalidRequest,
@@ -53,6 +55,7 @@ export interface PermissionQuery {
 }
 
 export interface SecurityAdminDeps {
+  readonly clock: Clock;
   readonly random: Random;
   readonly cryptography: Cryptography;
   readonly access: AccessControl;
@@ -160,6 +163,15 @@ export class SecurityAdmin {
       );
     }
     await this.alter(caller, ['credentials'], () => records);
+  }
+
+  /** Ends the token of the caller's login on all live brokers. It needs no right. */
+  async logOut(caller: Caller, login: AuthenticatedLogin): Promise<void> {
+    const { access, clock, controller, freshness, image } = this.#deps;
+    await freshness.untilCurrent();
+    const records = logOutRecords(image(), login, clock);
+    checkSecurityFeatureLevel(image(), records);
+    await access.audited(caller, 'logOut', {}, controller.alterSecurity('', records));
   }
 
   /**

@@ -5,8 +5,10 @@ import { EMPTY_IMAGE } from '@relevo/controller/image';
 import { replayMetadataRecords } from '@relevo/controller/replay';
 import { CryptoRandom, NodeTimers, SystemClock } from '@relevo/runtime/clock';
 import { PromMetrics } from '@relevo/runtime/metrics';
+import { ACL_ACTIONS_BY_OPERATION } from '#compiled/core/operations';
 import { AclAuthorizer } from '#compiled/security/acl-authorizer';
 import { AuditLog } from '#compiled/security/audit';
+import { logOutRecords } from '#compiled/security/log-outs';
 import { ClientQuotas } from '#compiled/security/quotas';
 import {
   buildAclMetadataRecord,
@@ -158,4 +160,51 @@ test('a refused change of settings is recorded without its values', async () => 
   expect(events).toMatchObject([
     { details: { set: ['ssl.key.password'] }, error: 'INVALID_CONFIG' },
   ]);
+});
+
+// `test/interop/acl-rules.long.test.ts` compares more subnets with a real Kafka.
+test.each([
+  ['10.0.0.0/8', ['10.0.0.0', '10.255.255.255']],
+  ['010.0.0.1/31', ['10.0.0.0']],
+  ['0.0.0.0/0', ['10.0.0.0', '10.255.255.255', '11.0.0.0']],
+  ['::/0', ['fd00::1', 'fe80::1%eth0']],
+  ['FE80::/10', ['fe80::1%eth0']],
+  ['fe80::1%eth0', ['fe80::1%eth0']],
+])('a rule for the host %s matches %j', (host, matched) => {
+  const image = imageOf([rule('User:anna', 'orders', { host })]);
+  const authorizer = new AclAuthorizer({ 'super.users': '' }, () => image);
+  const hosts = ['10.0.0.0', '10.255.255.255', '11.0.0.0', 'fd00::1', 'fe80::1%eth0', ''];
+  const allows = (from: string) =>
+    authorizer.allows({ ...callerOf('anna'), host: from }, 'read', 'topic', 'orders');
+  expect(hosts.filter(allows)).toEqual(matched);
+});
+
+test('each right that an operation needs can be denied', () => {
+  for (const rights of Object.values(ACL_ACTIONS_BY_OPERATION))
+    for (const [type, action] of Object.entries(rights))
+      expect(rule('User:anna', 'kafka-cluster', { type, action, deny: true }).deny).toBe(true);
+});
+
+test('a log-out forgets only tokens that have long expired, and one user cannot fill the list', () => {
+  const nowMs = 1e12;
+  const ended = (id: string, expiresMs: number) => ({
+    kind: 'endedSession',
+    removed: false,
+    id,
+    user: 'anna',
+    expiresMs,
+  });
+  const logOut = (name: string, earlier) =>
+    logOutRecords(
+      imageOf(earlier),
+      { ...callerOf(name), tokenId: 'new', expiresMs: nowMs + 0.5 },
+      { wallMs: () => nowMs },
+    );
+  expect(logOut('anna', [ended('old', nowMs - 7_200_000), ended('recent', nowMs - 1)])).toEqual([
+    { ...ended('old', nowMs - 7_200_000), removed: true },
+    ended('new', nowMs + 1),
+  ]);
+  const many = Array.from({ length: 5_000 }, (_, at) => ended(String(at), nowMs));
+  expect(() => logOut('anna', many)).toThrow('too many');
+  expect(logOut('ben', many)).toHaveLength(1);
 });

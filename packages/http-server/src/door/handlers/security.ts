@@ -34,6 +34,8 @@ export function securityHttpRouteHandlers(
     }),
     createSession: async (_, { login }) =>
       logins.newTicket(defined(login, 'the login of a route that is not open')),
+    deleteSession: (_, { caller, login }) =>
+      securityAdmin.logOut(caller, defined(login, 'the login of a route that is not open')),
     checkRights: async ({ rights }, { caller }) => ({
       allowed: rights.map(({ action, type, name }) =>
         topics.hasRight(caller, action, type, type === 'cluster' ? '' : name),

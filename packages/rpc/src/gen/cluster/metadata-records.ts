@@ -200,6 +200,7 @@ export type MetadataRecordRecord =
   | { readonly case: 'brokerDegradation'; readonly value: BrokerDegradation }
   | { readonly case: 'lastRun'; readonly value: LastRun }
   | { readonly case: 'folderTenure'; readonly value: FolderTenure }
+  | { readonly case: 'endedSession'; readonly value: EndedSession }
   | { readonly case: undefined };
 
 /** Creates a MetadataRecord. Missing fields get proto3's default. */
@@ -358,6 +359,9 @@ function sizeMetadataRecord(message: MetadataRecord, encoder: Encoder): number {
       break;
     case 'folderTenure':
       size += 2 + encoder.close(encoder.open(), sizeFolderTenure(message.record.value, encoder));
+      break;
+    case 'endedSession':
+      size += 2 + encoder.close(encoder.open(), sizeEndedSession(message.record.value, encoder));
       break;
     case undefined:
       break;
@@ -592,6 +596,11 @@ function writeMetadataRecord(message: MetadataRecord, encoder: Encoder): void {
       encoder.nested();
       writeFolderTenure(message.record.value, encoder);
       break;
+    case 'endedSession':
+      encoder.varint(450);
+      encoder.nested();
+      writeEndedSession(message.record.value, encoder);
+      break;
     case undefined:
       break;
   }
@@ -757,6 +766,9 @@ function readMetadataRecord(decoder: Decoder, end: number): MetadataRecord {
         break;
       case 442:
         record = { case: 'folderTenure', value: readFolderTenure(decoder, decoder.end()) };
+        break;
+      case 450:
+        record = { case: 'endedSession', value: readEndedSession(decoder, decoder.end()) };
         break;
       default:
         decoder.skip(tag);
@@ -3537,6 +3549,85 @@ function readUserDeletion(decoder: Decoder, end: number): UserDeletion {
   }
   decoder.close(end);
   return { user, epoch };
+}
+
+/** A token whose user has logged out. Needs metadata.version 23. */
+export interface EndedSession {
+  readonly removed: boolean;
+  /** SHA-256 of the token without its signature, in base64. */
+  readonly id: string;
+  readonly user: string;
+  readonly expiresMs: number;
+}
+
+/** Creates a EndedSession. Missing fields get proto3's default. */
+export const endedSession = (init: Partial<EndedSession> = {}): EndedSession => ({
+  removed: init.removed ?? false,
+  id: init.id ?? '',
+  user: init.user ?? '',
+  expiresMs: init.expiresMs ?? 0,
+});
+
+export const EndedSessionCodec: MessageCodec<EndedSession> = messageCodec(
+  sizeEndedSession,
+  writeEndedSession,
+  readEndedSession,
+);
+
+function sizeEndedSession(message: EndedSession, encoder: Encoder): number {
+  let size = 0;
+  if (message.removed) size += 1 + 1;
+  if (message.id !== '') size += 1 + encoder.stringSize(message.id);
+  if (message.user !== '') size += 1 + encoder.stringSize(message.user);
+  if (message.expiresMs !== 0) size += 1 + int64Size(message.expiresMs);
+  return size;
+}
+
+function writeEndedSession(message: EndedSession, encoder: Encoder): void {
+  if (message.removed) {
+    encoder.byte(8);
+    encoder.bool(message.removed);
+  }
+  if (message.id !== '') {
+    encoder.byte(18);
+    encoder.string(message.id);
+  }
+  if (message.user !== '') {
+    encoder.byte(26);
+    encoder.string(message.user);
+  }
+  if (message.expiresMs !== 0) {
+    encoder.byte(32);
+    encoder.int64(message.expiresMs);
+  }
+}
+
+function readEndedSession(decoder: Decoder, end: number): EndedSession {
+  let removed: boolean = false;
+  let id: string = '';
+  let user: string = '';
+  let expiresMs: number = 0;
+  while (decoder.at < end) {
+    const tag = decoder.uint32();
+    switch (tag) {
+      case 8:
+        removed = decoder.bool();
+        break;
+      case 18:
+        id = decoder.string();
+        break;
+      case 26:
+        user = decoder.string();
+        break;
+      case 32:
+        expiresMs = decoder.int64();
+        break;
+      default:
+        decoder.skip(tag);
+    }
+  }
+  decoder.close(end);
+  return { removed, id, user, expiresMs };
 }
 
 /** An admin change is about to be decided. Needs metadata.version 12. */
