@@ -139,6 +139,8 @@ async function others(api, status: number, { reads = false, headers = {} } = {})
   const found: string[] = [];
   for (const { operationId, line, body } of requests) {
     if (reads && operationId === 'followRecords') continue;
+    // A log-out needs no right, but a token.
+    if (status === 403 && operationId === 'deleteSession') continue;
     const answer = await api.send(line, body, headers);
     expect(answer.text, line).not.toMatch(reads ? /secret-/ : /secret/);
     expect([200, status], `${line} ${answer.text}`).toContain(answer.status);
