@@ -547,7 +547,7 @@ export const ERROR_CODE_TABLE: Readonly<Record<ErrorCode, ErrorCodeInfo>> = {
     92,
     false,
     'ALREADY_EXISTS',
-    'a request names a user twice, or a record id was used for other content',
+    'a user exists already or is named twice in a request, or a record id was used for other content',
   ),
   UNACCEPTABLE_CREDENTIAL: facts(
     93,

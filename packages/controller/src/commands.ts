@@ -516,6 +516,8 @@ export interface AlterSecurity {
    */
   readonly id: string;
   readonly records: readonly SecurityChange[];
+  /** Refuses the change if it would replace a user's password. Default: false. */
+  readonly createOnly?: boolean;
 }
 
 export interface SequenceAdminChangeCommand {

@@ -69,7 +69,7 @@ export const defineSecurityChangeApi = <Request, Response, Entry>(
         return outcomes.flatMap(({ records }) => records);
       };
       const searched = principalOf === undefined ? [] : entries.map(principalOf);
-      await deps.securityAdmin.alter(caller, [part], decide, '', searched);
+      await deps.securityAdmin.alter(caller, [part], decide, '', { searched });
       return responseOf(outcomes);
     },
     refuse: (error, request) =>

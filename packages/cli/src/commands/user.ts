@@ -69,7 +69,9 @@ const settingPassword =
         `the user "${user}" exists already: "relevo user password" changes its password`,
       );
     const password = await newPassword(host, file);
-    await security.setPassword({ user, password });
+    await (isNew
+      ? security.createUser({ user, password })
+      : security.setPassword({ user, password }));
     const isGenerated = file === undefined;
     if (!out.json)
       out.note(

@@ -112,15 +112,29 @@ export class SecurityAdmin {
       .toSorted((a, b) => (a.user < b.user ? -1 : 1));
   }
 
-  /** Creates the user, or changes its password and ends its sessions. Only hashes are sent. */
+  /** Creates a user. It rejects with DUPLICATE_RESOURCE if the user exists. Only hashes are sent. */
+  async createUser(
+    options: { readonly user: string; readonly password: string } & AdminCallOptions,
+  ): Promise<void> {
+    const setPasswords = await this.#hashes('createUser', options);
+    // A broker of 0.5 ignores `createOnly`.
+    if ((await this.users(options)).some(({ user }) => user === options.user))
+      throw new RelevoError('DUPLICATE_RESOURCE', `the user "${options.user}" exists already`);
+    await this.#alter({ setPasswords, createOnly: true }, options);
+  }
+
+  /** Sets a user's password, whether or not it has one, and ends its sessions. Only hashes are sent. */
   async setPassword(
     options: { readonly user: string; readonly password: string } & AdminCallOptions,
   ): Promise<void> {
-    checkOptionNames('call of security.setPassword', options, {
-      user: true,
-      password: true,
-      ...CALL,
-    });
+    await this.#alter({ setPasswords: await this.#hashes('setPassword', options) }, options);
+  }
+
+  #hashes(
+    call: string,
+    options: { readonly user: string; readonly password: string } & AdminCallOptions,
+  ): Promise<AlterSecurityRequest['setPasswords']> {
+    checkOptionNames(`call of security.${call}`, options, { user: true, password: true, ...CALL });
     const { password } = options;
     if (typeof password !== 'string' || password === '')
       throw new RelevoError('INVALID_ARGUMENT', 'password must be a non-empty string');
@@ -141,7 +155,7 @@ export class SecurityAdmin {
         ),
       };
     });
-    await this.#alter({ setPasswords: await Promise.all(hashes) }, options);
+    return Promise.all(hashes);
   }
 
   /** Removes a user's password, role memberships, quotas and MQTT sessions, and the rules that allow it something. */

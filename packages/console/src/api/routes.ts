@@ -60,6 +60,7 @@ export const CONSOLE_API_ROUTES = {
   checkRights: ['POST', '/v1/session/rights'],
   describeSecurity: ['GET', '/v1/security'],
   alterRights: ['PATCH', '/v1/security'],
+  createUser: ['POST', '/v1/security/users'],
   setPassword: ['PUT', '/v1/security/users/{user}'],
   deleteUser: ['DELETE', '/v1/security/users/{user}'],
   listTopics: ['GET', '/v1/topics'],

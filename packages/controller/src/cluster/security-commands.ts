@@ -1,5 +1,6 @@
 /** Changes users, rights and quotas. The broker that got the client's request supplies the metadata records. */
 import { ApiError } from '@relevo/base/errors';
+import { SCRAM_MECHANISMS } from '@relevo/base/scram';
 import type { AlterSecurity, ControllerDecision, EmptyAnswer } from '../commands.ts';
 import {
   METADATA_VERSION,
@@ -10,6 +11,7 @@ import {
   finalizedFeatureLevel,
 } from './features.ts';
 import type { ClusterImage } from '../image.ts';
+import { credentialKey } from '../parts/security.ts';
 import type { SecurityChange } from '../parts/security.ts';
 import { validateMetadataRecord } from '../records.ts';
 import { replayMetadataRecords } from '../replay.ts';
@@ -48,9 +50,22 @@ function levelNeededBy(record: SecurityChange): readonly [what: string, level: n
   return record.type === 'mqttTopic' ? ['rules for MQTT', MQTT_FEATURE_LEVEL] : ANY_CHANGE;
 }
 
+/** Throws DUPLICATE_RESOURCE if these records set a password for a user who has one. */
+export function checkUsersAreNew(
+  { credentials }: ClusterImage,
+  records: readonly SecurityChange[],
+): void {
+  for (const { user } of records.filter((one) => one.kind === 'userCredential'))
+    if (SCRAM_MECHANISMS.some((mechanism) => credentials.has(credentialKey({ user, mechanism }))))
+      throw new ApiError(
+        'DUPLICATE_RESOURCE',
+        `the user "${user}" exists already: choose another name, or change its password`,
+      );
+}
+
 export function decideAlterSecurity(
   image: ClusterImage,
-  { id, records }: AlterSecurity,
+  { id, records, createOnly = false }: AlterSecurity,
 ): ControllerDecision<EmptyAnswer> {
   checkSecurityFeatureLevel(image, records);
   // A log-out is safe to repeat. Any user can make one, so it must not displace the ids of other changes.
@@ -59,6 +74,7 @@ export function decideAlterSecurity(
   const problem = validateMetadataRecord(mark);
   if (problem !== undefined) throw new ApiError('INVALID_REQUEST', problem);
   if (image.appliedChanges.includes(id)) return { records: [], atomic: true, response: {} };
+  if (createOnly) checkUsersAreNew(image, records);
   const { credentials, acls, roleMembers, quotas } = replayMetadataRecords(
     image,
     records,

@@ -106,10 +106,17 @@ export const SECURITY_ROUTES = {
     }),
     output: emptyObjectSchema,
   },
+  createUser: {
+    method: 'POST',
+    path: '/v1/security/users',
+    summary: 'Create a user. It fails with 409 if the user exists',
+    input: z.strictObject({ user: resourceNameSchema, password: resourceNameSchema }),
+    output: emptyObjectSchema,
+  },
   setPassword: {
     method: 'PUT',
     path: '/v1/security/users/{user}',
-    summary: 'Create a user, or change its password',
+    summary: "Set a user's password, whether or not it has one",
     input: z.strictObject({ user: resourceNameSchema, password: resourceNameSchema }),
     output: emptyObjectSchema,
   },

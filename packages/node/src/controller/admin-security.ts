@@ -42,7 +42,12 @@ export const alterSecurityRpcRoute = ({
         : undefined;
     if (!records?.every(isSecurityRecord))
       throw new ApiError('INVALID_REQUEST', 'these are no records of users, rights or quotas');
-    await execute({ kind: 'alterSecurity', id: request.id, records });
+    await execute({
+      kind: 'alterSecurity',
+      id: request.id,
+      records,
+      createOnly: request.createOnly,
+    });
     const { index } = image();
     for (let waitedMs = 0; ; waitedMs += POLL_MS) {
       const behind = [...image().brokers.values()].find(

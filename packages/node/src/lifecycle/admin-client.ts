@@ -249,7 +249,7 @@ export class ControllerAdminClient {
   async alterSecurity(
     id: string,
     change: AlterSecurity['records'],
-    searched: AclFilterPrincipals = [],
+    { searched = [], createOnly = false }: SecurityChangeOptions = {},
   ): Promise<void> {
     const records = encodeMetadataRecords(change);
     if (records.length > SECURITY_CHANGE_BYTES_MAX) {
@@ -258,12 +258,13 @@ export class ControllerAdminClient {
         `a change has at most ${SECURITY_CHANGE_BYTES_MAX} bytes: use several requests`,
       );
     }
-    const intent = change.every((one) => one.kind === 'userDeletion' || one.removed)
-      ? 'remove'
-      : id;
+    // Changes with the same intent do not lock each other out.
+    const removes = change.every((one) => one.kind === 'userDeletion' || one.removed);
+    const creates = createOnly && change.every(({ kind }) => kind === 'userCredential');
+    const intent = removes ? 'remove' : creates ? 'create' : id;
     await this.#call(
       methods.alterSecurity,
-      { id, records },
+      { id, records, createOnly },
       { about: securityLockKeys(change, searched), intent },
     );
   }
@@ -472,6 +473,12 @@ export class ControllerAdminClient {
       throw wasTried ? unsure(error) : error;
     }
   }
+}
+
+export interface SecurityChangeOptions {
+  readonly searched?: AclFilterPrincipals;
+  /** Refuses the change if it would replace a user's password. */
+  readonly createOnly?: boolean;
 }
 
 const claimOfNode = (id: number): Claim => ({ about: [['nodes', id]] });

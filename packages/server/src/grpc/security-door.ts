@@ -29,27 +29,33 @@ export const securityGrpcRoutes = ({ securityAdmin, passwords }: SecurityService
       quotas: quotas ? [...(await securityAdmin.describe(caller, 'quotas')).values()] : [],
     };
   }),
-  createRpcRoute(methods.alterSecurity, async ({ changeId, setQuotas, ...others }, context) => {
-    const count = Object.values(others).reduce((sum, { length }) => sum + length, 0);
-    checkRequestEntryCount('changes', count + setQuotas.length, SECURITY_CHANGES_MAX);
-    const parts: SecurityStateKey[] =
-      setQuotas.length === 0 ? ['acls'] : count === 0 ? ['quotas'] : ['acls', 'quotas'];
-    await securityAdmin.alter(
-      grpcCaller(context),
-      parts,
-      (state) => [
-        ...securityAdmin.deletionOf(others.deleteUsers, state),
-        ...others.removeAcls.map((acl) => buildAclMetadataRecord(acl, true)),
-        ...others.removeMembers.map((member) => roleMemberRecord(member, true)),
-        ...others.setPasswords.map((password) => buildPasswordMetadataRecord(passwords, password)),
-        ...others.addAcls.map((acl) => buildAclMetadataRecord(acl, false)),
-        ...others.addMembers.map((member) => roleMemberRecord(member, false)),
-        ...setQuotas.map((quota) => buildQuotaMetadataRecord(quota, quota.name, quota.rate)),
-      ],
-      changeId,
-    );
-    return {};
-  }),
+  createRpcRoute(
+    methods.alterSecurity,
+    async ({ changeId, createOnly, setQuotas, ...others }, context) => {
+      const count = Object.values(others).reduce((sum, { length }) => sum + length, 0);
+      checkRequestEntryCount('changes', count + setQuotas.length, SECURITY_CHANGES_MAX);
+      const parts: SecurityStateKey[] =
+        setQuotas.length === 0 ? ['acls'] : count === 0 ? ['quotas'] : ['acls', 'quotas'];
+      await securityAdmin.alter(
+        grpcCaller(context),
+        parts,
+        (state) => [
+          ...securityAdmin.deletionOf(others.deleteUsers, state),
+          ...others.removeAcls.map((acl) => buildAclMetadataRecord(acl, true)),
+          ...others.removeMembers.map((member) => roleMemberRecord(member, true)),
+          ...others.setPasswords.map((password) =>
+            buildPasswordMetadataRecord(passwords, password),
+          ),
+          ...others.addAcls.map((acl) => buildAclMetadataRecord(acl, false)),
+          ...others.addMembers.map((member) => roleMemberRecord(member, false)),
+          ...setQuotas.map((quota) => buildQuotaMetadataRecord(quota, quota.name, quota.rate)),
+        ],
+        changeId,
+        { createOnly },
+      );
+      return {};
+    },
+  ),
   createRpcRoute(methods.listDeadLetterRights, async (_, context) => ({
     queues: await securityAdmin.deadLetterRights(grpcCaller(context)),
   })),

@@ -90,7 +90,8 @@ export function createMirrorServices(deps: Deps): MirrorServices {
       isEnforced: () => securityAdmin.mode === 'enforce',
       unmatchable: unmatchableAclWarnings,
       recordOf: (acl, mirror) => buildAclMetadataRecord(acl, false, mirror),
-      alter: (caller, decide) => securityAdmin.alter(caller, ['acls'], decide, '', []),
+      alter: (caller, decide) =>
+        securityAdmin.alter(caller, ['acls'], decide, '', { searched: [] }),
     },
     schemaParser: {
       loadFormats: loadSchemaParsers,

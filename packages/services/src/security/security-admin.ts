@@ -18,10 +18,15 @@ import type { UnbrandedFields } from '@relevo/controller/parts/part';
 import { parseAclActionAndResource } from '@relevo/controller/parts/security';
 import type { SecurityChange, SecurityState } from '@relevo/controller/parts/security';
 import { validateMetadataRecord } from '@relevo/controller/records';
-import { checkSecurityFeatureLevel } from '@relevo/controller/cluster/security-commands';
+import {
+  checkSecurityFeatureLevel,
+  checkUsersAreNew,
+} from '@relevo/controller/cluster/security-commands';
 import type { AclMode } from '@relevo/node/config/security-config';
-import type { ControllerAdminClient } from '@relevo/node/lifecycle/admin-client';
-import type { AclFilterPrincipals } from '@relevo/node/lifecycle/change-lock-keys';
+import type {
+  ControllerAdminClient,
+  SecurityChangeOptions,
+} from '@relevo/node/lifecycle/admin-client';
 import type { MetadataFreshness } from '@relevo/node/lifecycle/metadata-freshness';
 import type { AccessControl } from '../core/access.ts';
 import { canonicalHost, userNameOfPrincipal } from '../core/caller.ts';
@@ -98,7 +103,7 @@ export class SecurityAdmin {
     parts: readonly SecurityStateKey[],
     decide: (state: SecurityState) => readonly SecurityChange[],
     changeId = '',
-    searched: AclFilterPrincipals = [null],
+    { searched = [null], createOnly = false }: SecurityChangeOptions = {},
   ): Promise<void> {
     const { access, freshness, image, controller, random } = this.#deps;
     for (const part of parts)
@@ -107,6 +112,9 @@ export class SecurityAdmin {
     checkSecurityFeatureLevel(image());
     const records = decide(image());
     checkSecurityFeatureLevel(image(), records);
+    // The controller decides a race. During an upgrade, it may not know `createOnly` yet.
+    if (createOnly && !image().appliedChanges.includes(changeId))
+      checkUsersAreNew(image(), records);
     checkRequestEntryCount(
       'changes',
       records.filter(({ kind }) => kind !== 'userDeletion').length,
@@ -121,11 +129,10 @@ export class SecurityAdmin {
     // retry must still wait there until all brokers have applied the first attempt's change.
     if (!claims && changeId === '') return;
     const id = changeId || toBase64(random.bytes(16));
-    const outcome = (claims ? controller.for(caller) : controller).alterSecurity(
-      id,
-      records,
+    const outcome = (claims ? controller.for(caller) : controller).alterSecurity(id, records, {
       searched,
-    );
+      createOnly,
+    });
     for (let at = 0; at < records.length; at += CHANGES_PER_EVENT) {
       void access.audited(
         caller,
@@ -140,7 +147,12 @@ export class SecurityAdmin {
   /**
    * Sets a user's password for all SCRAM mechanisms, for clients that send it without hashing it.
    */
-  async setPassword(caller: Caller, user: string, password: string): Promise<void> {
+  async setPassword(
+    caller: Caller,
+    user: string,
+    password: string,
+    options: SecurityChangeOptions = {},
+  ): Promise<void> {
     const { access, cryptography, passwords, random } = this.#deps;
     access.check(caller, 'alterRights', 'cluster');
     const records: SecurityChange[] = [];
@@ -162,7 +174,7 @@ export class SecurityAdmin {
         }),
       );
     }
-    await this.alter(caller, ['credentials'], () => records);
+    await this.alter(caller, ['credentials'], () => records, '', options);
   }
 
   /** Ends the token of the caller's login on all live brokers. It needs no right. */

@@ -18,7 +18,7 @@ export function Users(): VNode {
           tools={
             <div class="actions">
               <DialogButton label="Create user" kind="primary" rights={rights}>
-                <CreateUser taken={users} />
+                <CreateUser />
               </DialogButton>
             </div>
           }
@@ -62,11 +62,10 @@ export function Users(): VNode {
   );
 }
 
-function CreateUser({ taken }: { taken: readonly string[] }): VNode {
+function CreateUser(): VNode {
   const run = async (fields: FormFields): Promise<string> => {
     const user = fields('user');
-    if (taken.includes(user)) throw new Error(`${user} exists. Choose another name.`);
-    await callApi('setPassword', { user, password: fields('password') });
+    await callApi('createUser', { user, password: fields('password') });
     return `Created ${user}. Give it a role or ACLs next.`;
   };
   return (

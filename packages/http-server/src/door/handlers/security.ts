@@ -59,6 +59,8 @@ export function securityHttpRouteHandlers(
         ...addRules.map((rule) => buildAclMetadataRecord(rule, false)),
         ...addMembers.map((member) => roleMemberRecord(member, false)),
       ]),
+    createUser: ({ user, password }, { caller }) =>
+      securityAdmin.setPassword(caller, user, password, { createOnly: true }),
     setPassword: ({ user, password }, { caller }) =>
       securityAdmin.setPassword(caller, user, password),
     deleteUser: ({ user }, { caller }) =>

@@ -135,7 +135,7 @@ function readAuthenticateResponse(decoder: Decoder, end: number): AuthenticateRe
 export interface AclRule {
   /** User:NAME, Role:NAME, or User:* for everybody. */
   readonly principal: string;
-  /** An IP address, or *. */
+  /** An IP address, a subnet such as 10.0.0.0/8, or *. */
   readonly host: string;
   /**
    * all, read, write, create, delete, alter, describe, describeConfigs, alterConfigs, idempotentWrite or clusterAction.
@@ -678,6 +678,10 @@ export interface AlterSecurityRequest {
    * last 1,000 succeeds without being applied, so a delayed attempt cannot undo a later change.
    */
   readonly changeId: string;
+  /**
+   * Changes nothing, and fails with DUPLICATE_RESOURCE, if a user in set_passwords has a password already.
+   */
+  readonly createOnly: boolean;
 }
 
 /** Creates a AlterSecurityRequest. Missing fields get proto3's default. */
@@ -692,6 +696,7 @@ export const alterSecurityRequest = (
   removeMembers: init.removeMembers ?? [],
   setQuotas: init.setQuotas ?? [],
   changeId: init.changeId ?? '',
+  createOnly: init.createOnly ?? false,
 });
 
 export const AlterSecurityRequestCodec: MessageCodec<AlterSecurityRequest> = messageCodec(
@@ -716,6 +721,7 @@ function sizeAlterSecurityRequest(message: AlterSecurityRequest, encoder: Encode
   for (const item of message.setQuotas)
     size += 1 + encoder.close(encoder.open(), sizeQuotaRule(item, encoder));
   if (message.changeId !== '') size += 1 + encoder.stringSize(message.changeId);
+  if (message.createOnly) size += 1 + 1;
   return size;
 }
 
@@ -758,6 +764,10 @@ function writeAlterSecurityRequest(message: AlterSecurityRequest, encoder: Encod
     encoder.byte(66);
     encoder.string(message.changeId);
   }
+  if (message.createOnly) {
+    encoder.byte(72);
+    encoder.bool(message.createOnly);
+  }
 }
 
 function readAlterSecurityRequest(decoder: Decoder, end: number): AlterSecurityRequest {
@@ -769,6 +779,7 @@ function readAlterSecurityRequest(decoder: Decoder, end: number): AlterSecurityR
   const removeMembers: RoleMembership[] = [];
   const setQuotas: QuotaRule[] = [];
   let changeId: string = '';
+  let createOnly: boolean = false;
   while (decoder.at < end) {
     const tag = decoder.uint32();
     switch (tag) {
@@ -796,6 +807,9 @@ function readAlterSecurityRequest(decoder: Decoder, end: number): AlterSecurityR
       case 66:
         changeId = decoder.string();
         break;
+      case 72:
+        createOnly = decoder.bool();
+        break;
       default:
         decoder.skip(tag);
     }
@@ -810,6 +824,7 @@ function readAlterSecurityRequest(decoder: Decoder, end: number): AlterSecurityR
     removeMembers,
     setQuotas,
     changeId,
+    createOnly,
   };
 }
 

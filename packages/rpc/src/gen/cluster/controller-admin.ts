@@ -437,12 +437,15 @@ export interface SecurityChange {
   readonly records: Uint8Array;
   /** The same in all attempts. */
   readonly id: string;
+  /** As in AlterSecurityRequest. */
+  readonly createOnly: boolean;
 }
 
 /** Creates a SecurityChange. Missing fields get proto3's default. */
 export const securityChange = (init: Partial<SecurityChange> = {}): SecurityChange => ({
   records: init.records ?? NO_BYTES,
   id: init.id ?? '',
+  createOnly: init.createOnly ?? false,
 });
 
 export const SecurityChangeCodec: MessageCodec<SecurityChange> = messageCodec(
@@ -455,6 +458,7 @@ function sizeSecurityChange(message: SecurityChange, encoder: Encoder): number {
   let size = 0;
   if (message.records.length > 0) size += 1 + bytesSize(message.records);
   if (message.id !== '') size += 1 + encoder.stringSize(message.id);
+  if (message.createOnly) size += 1 + 1;
   return size;
 }
 
@@ -467,11 +471,16 @@ function writeSecurityChange(message: SecurityChange, encoder: Encoder): void {
     encoder.byte(18);
     encoder.string(message.id);
   }
+  if (message.createOnly) {
+    encoder.byte(24);
+    encoder.bool(message.createOnly);
+  }
 }
 
 function readSecurityChange(decoder: Decoder, end: number): SecurityChange {
   let records: Uint8Array = NO_BYTES;
   let id: string = '';
+  let createOnly: boolean = false;
   while (decoder.at < end) {
     const tag = decoder.uint32();
     switch (tag) {
@@ -481,12 +490,15 @@ function readSecurityChange(decoder: Decoder, end: number): SecurityChange {
       case 18:
         id = decoder.string();
         break;
+      case 24:
+        createOnly = decoder.bool();
+        break;
       default:
         decoder.skip(tag);
     }
   }
   decoder.close(end);
-  return { records, id };
+  return { records, id, createOnly };
 }
 
 export interface GetCommittedIndexRequest {}
