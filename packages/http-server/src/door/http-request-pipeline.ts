@@ -213,7 +213,8 @@ export class HttpRequestPipeline {
     header: string | undefined,
   ): Promise<AuthenticatedLogin | undefined> {
     const { security, tls } = applicant;
-    const hasProof = (security.login === 'certificate' ? tls?.subject : header) !== undefined;
+    const certificate = tls?.subject ?? tls?.rejection;
+    const hasProof = (security.login === 'certificate' ? certificate : header) !== undefined;
     return isOpen && !hasProof && !security.isLoginOptional
       ? undefined
       : this.#deps.logins.withHeader(applicant, header);
