@@ -1,3 +1,4 @@
+import { QUEUE_STATUSES } from '@relevo/domain/queue-summary';
 import { z } from 'zod';
 import { HTTP_RECORDS_PER_REQUEST_MAX } from '../limits.ts';
 import {
@@ -158,6 +159,7 @@ export const GROUP_ROUTES = {
           kind: z.enum(['group', 'queue', 'application', 'pipeline']),
           name: stringSchema,
           state: stringSchema,
+          status: z.enum(QUEUE_STATUSES).optional().describe('How a queue is doing in this topic.'),
           members: numberSchema,
           ...totalLag,
         }),

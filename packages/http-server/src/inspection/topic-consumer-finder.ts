@@ -5,6 +5,7 @@ import {
   PIPELINE_GROUP_SUFFIX,
   PIPELINE_STATUS_TOPIC_SUFFIX,
 } from '@relevo/domain/pipeline-status';
+import { summarizeQueue, type QueueSummary } from '@relevo/domain/queue-summary';
 import { STREAM_TOPOLOGY_TOPIC_SUFFIX } from '@relevo/domain/stream-topology';
 import type { GroupAdmin } from '@relevo/groups/group-admin';
 import type { GroupService } from '@relevo/groups/group-service';
@@ -19,6 +20,7 @@ interface TopicConsumer extends TotalLag {
   readonly kind: 'group' | 'queue' | 'application' | 'pipeline';
   readonly name: string;
   readonly state: string;
+  readonly status: QueueSummary['status'] | undefined;
   readonly members: number;
 }
 
@@ -67,11 +69,12 @@ export class TopicConsumerFinder {
         .splice(0, GROUPS_AT_ONCE)
         .map(async ({ group, type, state, memberCount }) => {
           try {
-            const partitions = await this.#lagIn(topic, group, type);
+            const { partitions, status } = await this.#lagIn(topic, group, type);
             if (partitions.length === 0) return;
             consumers.push({
               ...this.#identify(group, type),
               state,
+              status,
               members: memberCount,
               ...totalLag(partitions),
             });
@@ -86,16 +89,25 @@ export class TopicConsumerFinder {
     return { consumers: consumers.sort((a, b) => (a.name < b.name ? -1 : 1)), notes };
   }
 
-  async #lagIn(topic: string, group: string, type: string): Promise<readonly PartitionLag[]> {
+  async #lagIn(
+    topic: string,
+    group: string,
+    type: string,
+  ): Promise<{ partitions: readonly PartitionLag[]; status?: QueueSummary['status'] }> {
     const { groupAdmin, queues } = this.#deps;
-    if (type !== 'share')
-      return (await groupAdmin.describe(INTERNAL_CALLER, group)).partitions.filter(
-        (at) => at.topic === topic,
-      );
-    const read = (await queues.offsets(INTERNAL_CALLER, group)).find((at) => at.topic === topic);
-    // A share group's lag is an upper bound: it counts all offsets that the group has not reached,
-    // including those without a record to deliver.
-    return read?.partitions.map(({ lag }) => (lag < 0 ? {} : { lag, maxLag: lag })) ?? [];
+    const isOfTopic = (at: { readonly topic: string }): boolean => at.topic === topic;
+    if (type !== 'share') {
+      const { partitions } = await groupAdmin.describe(INTERNAL_CALLER, group);
+      return { partitions: partitions.filter(isOfTopic) };
+    }
+    const queue = await queues.describe(INTERNAL_CALLER, group);
+    const own = queue.partitions.filter(isOfTopic);
+    return {
+      // A share group's lag is an upper bound: it counts all offsets that the group has not reached,
+      // including those without a record to deliver.
+      partitions: own.map(({ lag }) => (lag < 0 ? {} : { lag, maxLag: lag })),
+      status: summarizeQueue({ ...queue, partitions: own, workers: queue.members }).status,
+    };
   }
 
   #identify(group: string, type: string): Pick<TopicConsumer, 'kind' | 'name'> {

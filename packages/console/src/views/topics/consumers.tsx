@@ -5,6 +5,7 @@ import { EmptyState, WhenLoaded, Notice } from '../../components/states.tsx';
 import { Table } from '../../components/table.tsx';
 import { consoleUrlPathOf } from '../../lib/router.ts';
 import { LAG_COLUMN, LAG_TIME_COLUMN, groupStatusLabel } from '../groups/lag.tsx';
+import { QueueState } from '../queues/queues.tsx';
 
 const SECTIONS = {
   group: 'groups',
@@ -45,9 +46,16 @@ export function TopicConsumersView({ topic }: { topic: string }): VNode {
                 ),
               ),
               column.text('Kind', (row) => row.kind),
-              column.text('State', groupStatusLabel, (row) => (
-                <StateBadge name={groupStatusLabel(row)} />
-              )),
+              column.text(
+                'State',
+                (row) => row.status ?? groupStatusLabel(row),
+                ({ status, ...row }) =>
+                  status && status !== 'no-workers' ? (
+                    <QueueState status={status} />
+                  ) : (
+                    <StateBadge name={groupStatusLabel(row)} />
+                  ),
+              ),
               column.figure('Members', (row) => row.members),
               LAG_COLUMN,
               LAG_TIME_COLUMN,
