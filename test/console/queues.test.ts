@@ -104,10 +104,9 @@ test('a long partition leaves room in the list for the others', async () => {
   expect(jobs.map(({ partition, offset }) => `${partition}:${offset}`).join(' ')).toBe(
     '0:0 0:1 0:2 1:0 2:0 2:1 2:2',
   );
-  for (const query of ['partition=1', 'fromOffset=1', 'jobId=anna&state=failed'])
+  for (const query of ['topic=scans', 'partition=1', 'fromOffset=1', 'jobId=anna&state=failed'])
     expect((await api.send(`${list}?${query}`)).status, query).toBe(400);
-  for (const line of [`${list}?topic=typo`, 'GET /v1/queues/typo/jobs'])
-    expect((await api.send(line)).status, line).toBe(404);
+  expect((await api.send('GET /v1/queues/typo/jobs')).status).toBe(404);
 });
 
 test('a schema is checked and registered, and a refusal gives its reasons', async () => {

@@ -274,8 +274,10 @@ export const QUEUE_ROUTES = {
       'The first unfinished jobs, the first in one state, or those with a name. Nothing is locked',
     input: z.strictObject({
       queue: resourceNameSchema,
-      topic: resourceNameSchema.optional().describe('Default: all topics of the queue.'),
-      partition: nonNegativeInt32Schema.optional().describe('Default: all. They share the limit.'),
+      topic: resourceNameSchema.optional().describe('It needs `partition`.'),
+      partition: nonNegativeInt32Schema
+        .optional()
+        .describe('Default: those of all topics. They share the limit.'),
       jobId: jobIdSchema
         .optional()
         .describe('Only the job with this name, from each topic that has one.'),

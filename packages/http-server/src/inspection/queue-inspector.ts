@@ -58,12 +58,8 @@ export class QueueInspector {
     if (only !== undefined && partition !== undefined)
       return this.#peek(caller, query, { topic: only, partition });
     access.check(caller, 'peekJobs', 'group', group);
-    if (only !== undefined) {
-      access.check(caller, 'peekJobs', 'topic', only);
-      await queues.checkReads(group, only);
-    }
     const { partitions } = await queues.describe(caller, group);
-    const topics = new Set(only === undefined ? partitions.map(({ topic }) => topic) : [only]);
+    const topics = new Set(partitions.map(({ topic }) => topic));
     for (const topic of topics) {
       if (access.allows(caller, 'peekJobs', 'topic', topic)) continue;
       topics.delete(topic);

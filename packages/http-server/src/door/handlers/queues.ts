@@ -158,8 +158,11 @@ function checkJobFilter(filter: ValidatedHttpRouteInput<'peekJobs'>): void {
   const { topic, partition, jobId, state, fromOffset } = filter;
   if (jobId !== undefined && (partition ?? state ?? fromOffset) !== undefined)
     throw invalidRequestError('with "jobId", leave out "partition", "state" and "fromOffset"');
-  if (partition === undefined ? fromOffset !== undefined : topic === undefined)
-    throw invalidRequestError('"partition" needs a "topic", and "fromOffset" needs both');
+  if (
+    (topic ?? partition ?? fromOffset) !== undefined &&
+    (topic === undefined || partition === undefined)
+  )
+    throw invalidRequestError('to list one partition, give both "topic" and "partition"');
 }
 
 /** Reads the records of as many jobs as time allows, and adds to `gaps` the partitions that fail. */
