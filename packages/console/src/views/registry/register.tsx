@@ -39,8 +39,10 @@ function RegisterDialog({ subject = '', text = '', references = [], ...draft }: 
       !passes ||
       verdict.latestVersion !== shown.latestVersion ||
       verdict.compatibility !== shown.compatibility
-    )
-      return void setShown({ ...verdict, isRenewed: passes });
+    ) {
+      setShown({ ...verdict, isRenewed: passes });
+      return undefined;
+    }
     const { version, id } = await callApi('registerSchema', schema);
     navigate(schemaPageUrlPath({ ...schema, version }));
     return `${schema.subject} has this schema as version ${version}, with the id ${id}.`;
