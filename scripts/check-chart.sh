@@ -66,9 +66,10 @@ has_none() {
 check plain
 has plain 'path: /readyz?exclude=disk' 'listener.http=0.0.0.0:9094'
 check five --set replicas=5 --set clusterId=orders --set antiAffinity=hard
-check outside --set external.enabled=true --set external.host=relevo.example.org
+open=(--set external.allowAnonymous=true)
+check outside "${open[@]}" --set external.enabled=true --set external.host=relevo.example.org
 has_none outside 'mqtt'
-check mqtt --set mqtt.enabled=true --set external.enabled=true --set external.host=relevo.example.org
+check mqtt "${open[@]}" --set mqtt.enabled=true --set external.enabled=true --set external.host=relevo.example.org
 has mqtt 'listener.mqtt: outside://0.0.0.0:1883' 'containerPort: 1883' 'targetPort: mqtt' 'nodePort: 31883'
 refused 'set mqtt.enabled' --set 'settings.listener\.mqtt=x'
 has_none plain 'archive|AWS_'
@@ -126,7 +127,7 @@ has_none extras 'runAsUser: 1000$'
 check openshift --set scaleDownFrom=4 \
   --set podSecurityContext.runAsUser=null,podSecurityContext.runAsGroup=null,podSecurityContext.fsGroup=null
 has_none openshift '(runAsUser|runAsGroup|fsGroup):'
-check ipv6 --set 'ipFamilies={IPv6,IPv4},mqtt.enabled=true,external.enabled=true,external.host=2001:db8::7'
+check ipv6 "${open[@]}" --set 'ipFamilies={IPv6,IPv4},mqtt.enabled=true,external.enabled=true,external.host=2001:db8::7'
 has ipv6 'listener.http=[::]:9094' 'outside://[2001:db8::7]:' 'ipFamilyPolicy: RequireDualStack'
 has_none ipv6 '0\.0\.0\.0'
 has plain 'whenUnsatisfiable: ScheduleAnyway'
@@ -139,7 +140,7 @@ check balanced "${balanced[@]}" --set 'external.host=b{id}.example.org,external.
   --set 'mqtt.enabled=true,external.sourceRanges={192.0.2.0/24},zones.rackFrom=pod'
 has balanced 'outside://b${ordinal}.example.org:29092' '"dns":"b2"' '"dns":"bmqtt"' 192.0.2.0/24
 has_none balanced '[nN]odePort'
-check hosts --set 'external.enabled=true,external.hosts={a.example.org,192.0.2.1,2001:db8::7}'
+check hosts "${logins[@]}" --set 'external.enabled=true,external.hosts={a.example.org,192.0.2.1,2001:db8::7}'
 has hosts '2) host="[2001:db8::7]"' 'outside://$host:$((30190 + ordinal))'
 refused 'its own name' "${balanced[@]}" --set external.host=example.org
 refused 'for each broker' "${balanced[@]}" --set 'external.hosts={a,b,b}'

@@ -103,6 +103,9 @@ external:
   annotations: {}
   # The networks that may use the load balancers. Default: all.
   sourceRanges: []
+  # Without logins or sourceRanges, everybody who reaches these services may read and delete
+  # everything. The chart refuses that unless this is true.
+  allowAnonymous: false
   # Broker 0 gets this port, broker 1 the next, and so on.
   firstNodePort: 30190
   # The same for Kafka clients.

@@ -51,6 +51,43 @@ function newFolder(): string {
   return folder;
 }
 
+const NODE_PORTS = { ...ON, host: 'example.org' };
+const BALANCED = { ...ON, type: 'LoadBalancer', host: 'b{id}.example.org' };
+const { tls, auth } = ALL_PARTS;
+
+test.for([
+  { external: BALANCED },
+  { external: NODE_PORTS },
+  { external: BALANCED, tls, auth: null },
+  { external: { ...BALANCED, sourceRanges: ['192.0.2.0/24', '0.0.0.0/0'] } },
+  { external: { ...BALANCED, sourceRanges: ['::/0'] } },
+  { external: BALANCED, tls, auth, settings: { 'security.transition': 'accept' } },
+  {
+    external: BALANCED,
+    tls,
+    auth,
+    extraEnv: [{ name: 'RELEVO_SECURITY_TRANSITION', value: 'prefer' }],
+  },
+  { external: BALANCED, tls, settings: { 'ssl.client.auth': 'requested' } },
+])('services that are open to everybody outside are refused: %j', (values) => {
+  expect(() => render(values)).toThrow(/auth\.adminSecret.*external\.allowAnonymous=true/);
+});
+
+test.for([
+  { external: BALANCED, tls, auth },
+  { external: BALANCED, tls, settings: { 'ssl.client.auth': 'required' } },
+  {
+    external: NODE_PORTS,
+    settings: { 'listener.security.protocol.map': 'inside:PLAINTEXT,outside:SASL_PLAINTEXT' },
+  },
+  { external: { ...BALANCED, sourceRanges: ['192.0.2.0/24'] } },
+  { external: { ...BALANCED, allowAnonymous: true } },
+  { external: { ...NODE_PORTS, allowAnonymous: true } },
+])('services for outside that are closed, or meant to be open, are accepted: %j', (values) => {
+  const services = ofKind('Service', render(values));
+  expect(services.filter(({ metadata }) => metadata.name.includes('outside'))).toHaveLength(3);
+});
+
 test('the digest that Flux adds to the version breaks no label, and restarts no pod', () => {
   const chart = newFolder();
   cpSync(CHART, chart, { recursive: true });

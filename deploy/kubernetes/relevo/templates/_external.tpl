@@ -43,4 +43,22 @@ spec:
 {{- fail "external.enabled needs external.host: the name or address of the nodes for clients outside" -}}
 {{- end -}}
 {{- end -}}
+{{- include "relevo.checkExposure" . -}}
+{{- end -}}
+
+{{/* Refuses services for outside that everybody may use. The chart cannot see into extraEnvFrom. */}}
+{{- define "relevo.checkExposure" -}}
+{{- $settings := merge (include "relevo.securitySettings" . | fromYaml) .Values.settings -}}
+{{- range .Values.extraEnv -}}
+{{- $settings = set $settings (trimPrefix "RELEVO_" .name | lower | replace "_" ".") .value -}}
+{{- end -}}
+{{- $protocol := get $settings "listener.security.protocol.map" | toString | upper | regexFind "\\bOUTSIDE *: *\\w+" -}}
+{{- $needsCertificate := and (hasSuffix "SSL" $protocol) (eq (get $settings "ssl.client.auth" | toString) "required") -}}
+{{- $isInTransition := has (get $settings "security.transition") (list "accept" "prefer") -}}
+{{- $needsLogin := and (or (contains "SASL_" $protocol) $needsCertificate) (not $isInTransition) -}}
+{{- $ranges := .Values.external.sourceRanges | default list -}}
+{{- $isRestricted := and $ranges (not (regexMatch "/0\\b" (join "," $ranges))) -}}
+{{- if not (or $needsLogin $isRestricted .Values.external.allowAnonymous) -}}
+{{- fail "external.enabled would let everybody who reaches the services read and delete everything: require logins (tls.secret and auth.adminSecret, without security.transition), or limit a LoadBalancer to your networks (external.sourceRanges). If the network is trusted, set external.allowAnonymous=true" -}}
+{{- end -}}
 {{- end -}}
