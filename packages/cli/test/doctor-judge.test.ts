@@ -26,6 +26,15 @@ test('a healthy cluster has no problems', () => {
   expect(overallFindingStatus(runDoctorChecks(factsOf()))).toBe('ok');
 });
 
+test('a node of an older version may have a listener that is secure only by its name', () => {
+  const node = () => ({
+    ...DEFAULT_LISTENER,
+    membership: 'secret',
+    insecureListeners: ['SSL://a:1'],
+  });
+  expect(bad(factsOf({ node }))[0]?.found).toContain('SSL://a:1 is NOT secure');
+});
+
 test('what exists only once on three brokers gets a warning, with the command that mends it', () => {
   const once: Change = {
     partition: { replicas: [1], isr: [1] },

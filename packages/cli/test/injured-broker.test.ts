@@ -1,11 +1,7 @@
 /** `log verify` and `doctor` say what a real broker finds. `injured-broker.long.test.ts` tries all files. */
-import { mkdtempSync, rmSync } from 'node:fs';
-import { tmpdir } from 'node:os';
-import { join } from 'node:path';
 import { afterAll, beforeAll, describe, expect, onTestFinished, test, vi } from 'vitest';
 import { relevo } from './host.ts';
-import { freePorts } from './started-cluster.ts';
-import { QUORUM_FILE, RECORDS_FILE, StoredBroker, runBroker } from './injured-broker.ts';
+import { QUORUM_FILE, RECORDS_FILE, StoredBroker } from './injured-broker.ts';
 
 describe.each(['stopped', 'killed'] as const)('the data of a %s broker', (end) => {
   let stored: StoredBroker;
@@ -54,26 +50,4 @@ describe.each(['stopped', 'killed'] as const)('the data of a %s broker', (end) =
     }, 60_000);
     expect(diagnosis).toMatch(/FAIL +partitions +broker 1: records cannot be read.* orders-0: /);
   });
-});
-
-test('the start and the doctor say that listeners named after TLS or SASL are not secure', async () => {
-  const directory = mkdtempSync(join(tmpdir(), 'relevo-insecure-'));
-  const grpc = await freePorts(2);
-  const ports = [-1, 1, 9, 10, 11].map((step) => grpc + step);
-  const names = ['SASL_SSL', 'ssl', 'SASL_PLAINTEXT', 'PLAINTEXT', 'insecure'];
-  const kafka = names.map((name, at) => `${name}://127.0.0.1:${ports[at]}`);
-  const own = `TLS://127.0.0.1:${grpc}`;
-  const broker = await runBroker(directory, grpc, {
-    'listener.grpc': own,
-    'listener.kafka': kafka.join(),
-  });
-  onTestFinished(() => broker.stop().finally(() => rmSync(directory, { recursive: true })));
-  const said = [
-    `listener.grpc ${own}`,
-    ...kafka.slice(0, 3).map((one) => `listener.kafka ${one}`),
-  ].map((listener) => `${listener} is NOT secure: it is plaintext, without TLS or authentication`);
-  expect(broker.warnings.filter((line) => line.includes('secure'))).toEqual(said);
-  const { exitCode, stdout } = await relevo(['doctor', '--broker', broker.address]);
-  expect(exitCode).toBe(0);
-  expect(stdout.match(/(?<=^warn +listeners +node 1: ).*/gm)).toEqual(said);
 });

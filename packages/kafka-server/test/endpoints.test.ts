@@ -22,6 +22,7 @@ const configOf = (id: number, settings: Settings): NodeConfig =>
       'node.id': id,
       'process.roles': 'broker',
       'log.dir': 'data',
+      'cluster.secret.file': 'secret',
       'controller.quorum.voters': '9@10.0.0.9:9093',
       ...settings,
     },

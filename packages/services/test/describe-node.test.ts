@@ -10,6 +10,7 @@ const config = resolveConfig({
     'node.id': 2,
     'process.roles': 'broker',
     'log.dir': 'data',
+    'cluster.secret.file': 'secret',
     'listener.grpc': 'inside://0.0.0.0:9093, outside://0.0.0.0:19093',
     'advertised.grpc': 'inside://broker-2:9093, outside://localhost:19092',
     'controller.quorum.voters': '1@broker-1:9093, 3@broker-3:9093',

@@ -276,6 +276,11 @@ describe('starting', () => {
     expect(text).toContain('did you mean broker.session.timeout.ms?');
   });
 
+  test('a listener that is secure only by its name', async () => {
+    const { code, text } = await startWith({ 'listener.kafka': 'SASL_SSL://127.0.0.1:1' });
+    expect([code, text]).toEqual([78, expect.stringContaining('promises TLS and a login')]);
+  });
+
   test('a data directory in use', async () => {
     const { code, text } = await startWith({ 'log.dir': cluster.broker(1).directory });
     expect(code).toBe(1);

@@ -32,6 +32,10 @@ export const namedAddressesSchema: z.ZodType<AdvertisedListener[]> = listSetting
  */
 export const isWildcardHost = (address: string): boolean => /^(0\.0\.0\.0|\[::\]):/.test(address);
 
+/** Whether only this machine can reach the address. Names other than `localhost` may lead anywhere. */
+export const isLoopbackAddress = (address: string): boolean =>
+  /^(127(\.\d+){3}|localhost|\[::1\]):\d+$/i.test(address);
+
 /** The gRPC settings from which other protocols derive their advertised addresses. */
 export type GrpcListenerSettings = Readonly<
   Record<'advertised.grpc' | 'listener.grpc', readonly AdvertisedListener[]>

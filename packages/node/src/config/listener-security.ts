@@ -1,8 +1,7 @@
 /**
  * Finds the security protocol of each listener. As in Kafka, that is its entry in
  * `listener.security.protocol.map`, or else its name. While no security setting is configured,
- * names are ignored: a listener called `SASL_SSL` starts as plaintext, so the operator must be
- * warned.
+ * all listeners are plaintext, and exposure-rules.ts refuses a name such as `SASL_SSL`.
  */
 import { SCRAM_MECHANISMS } from '@relevo/base/scram';
 import type { AdvertisedListener } from '@relevo/controller/parts/brokers';
@@ -20,7 +19,8 @@ export interface ListenerSecurity {
 }
 
 /** The settings that the security of listeners depends on. `NodeConfig` documents each. */
-interface Settings extends SecurityConfig, ProtocolsConfig, GrpcListenerSettings {
+export interface ListenerSecuritySettings
+  extends SecurityConfig, ProtocolsConfig, GrpcListenerSettings {
   readonly 'listener.any': string;
   readonly 'cluster.listener.names': readonly string[];
   readonly 'cluster.auth.required': boolean | 'auto';
@@ -28,7 +28,6 @@ interface Settings extends SecurityConfig, ProtocolsConfig, GrpcListenerSettings
 
 const HTTP_LISTENER = 'http';
 const PROTOCOL = /^(SASL_)?(PLAINTEXT|SSL)$/;
-const PROMISES_SECURITY = /ssl|tls|sasl|scram|https|grpcs|(?<![a-z])secure/i;
 
 export function listenerSecurityOf(config: SecurityConfig, listener: string): ListenerSecurity {
   const protocol = securityProtocolOf(config, listener) ?? 'PLAINTEXT';
@@ -42,31 +41,18 @@ export function listenerSecurityOf(config: SecurityConfig, listener: string): Li
   };
 }
 
-export const httpListenerName = (config: Settings): string =>
+export const httpListenerName = (config: ListenerSecuritySettings): string =>
   config['listener.any'] === 'none' ? HTTP_LISTENER : DEFAULT_LISTENER;
 
-/**
- * Returns the listeners of gRPC and of the other client protocols. `key` names the setting that
- * declares each.
- */
+/** Returns the listeners of gRPC and of the other client protocols. */
 export const clientListeners = (
-  config: Settings,
-): (AdvertisedListener & ListenerSecurity & { readonly key: string })[] =>
+  config: ListenerSecuritySettings,
+): (AdvertisedListener & ListenerSecurity)[] =>
   ['listener.grpc' as const, ...CLIENT_PROTOCOLS.map(({ listenerKey }) => listenerKey)].flatMap(
-    (key) =>
-      config[key].map((one) => ({ ...one, ...listenerSecurityOf(config, one.listener), key })),
+    (key) => config[key].map((one) => ({ ...one, ...listenerSecurityOf(config, one.listener) })),
   );
 
-/** Lists the listeners that have a name such as `SSL` or `SASL_SSL`, but use neither TLS nor authentication. */
-export const misleadinglyNamedPlaintextListeners = (config: Settings): string[] =>
-  clientListeners(config)
-    .filter(
-      ({ listener, hasTls, login }) =>
-        PROMISES_SECURITY.test(listener) && !hasTls && login === 'none',
-    )
-    .map(({ key, listener, address }) => `${key} ${listener}://${address}`);
-
-export const hasAuthentication = (config: Settings): boolean =>
+export const hasAuthentication = (config: ListenerSecuritySettings): boolean =>
   clientListeners(config).some(({ login }) => login !== 'none');
 
 /**
@@ -74,13 +60,13 @@ export const hasAuthentication = (config: Settings): boolean =>
  * listener does, so that clients cannot use it to bypass authentication. `/metrics` on the same
  * port may still be open.
  */
-export function httpApiSecurity(config: Settings): ListenerSecurity {
+export function httpApiSecurity(config: ListenerSecuritySettings): ListenerSecurity {
   const own = listenerSecurityOf(config, httpListenerName(config));
   if (own.login !== 'none' || !hasAuthentication(config)) return own;
   return { ...own, login: 'sasl', isLoginOptional: config['security.transition'] !== 'none' };
 }
 
-export function aclModeOf(config: Settings): AclMode {
+export function aclModeOf(config: ListenerSecuritySettings): AclMode {
   const withLogins = config['security.transition'] === 'none' ? 'enforce' : 'learn';
   return config['acl.mode'] ?? (hasAuthentication(config) ? withLogins : 'off');
 }
@@ -115,7 +101,7 @@ export function securityProtocolOf(config: SecurityConfig, listener: string): st
  * Returns a message for each combination of security settings that cannot work, or that would
  * protect less than it seems to.
  */
-export function securityConfigErrors(config: Settings): string[] {
+export function securityConfigErrors(config: ListenerSecuritySettings): string[] {
   const unmapped = new Set(
     clientListeners(config)
       .map(({ listener }) => listener)
@@ -134,7 +120,7 @@ export function securityConfigErrors(config: Settings): string[] {
 
 type Rules = readonly (readonly [isBroken: boolean, message: string])[];
 
-function tlsRules(config: Settings): Rules {
+function tlsRules(config: ListenerSecuritySettings): Rules {
   const all = [...clientListeners(config), listenerSecurityOf(config, httpListenerName(config))];
   const ofNodes = new Set(
     config['cluster.listener.names'].map((name) => listenerSecurityOf(config, name).hasTls),
@@ -145,14 +131,6 @@ function tlsRules(config: Settings): Rules {
     [
       all.some(({ hasTls }) => hasTls) && config['ssl.certificate.location'] === '',
       'a listener has TLS, but ssl.certificate.location is not set: set it and ssl.key.location to PEM files',
-    ],
-    [
-      config['listener.mqtt'].some(
-        ({ listener }) =>
-          /^(mqtts|wss|tls|(sasl_)?ssl)$/i.test(listener) &&
-          !listenerSecurityOf(config, listener).hasTls,
-      ),
-      'listener.mqtt would serve plaintext, in spite of its name: write SSL://HOST:PORT or SASL_SSL://HOST:PORT, and set ssl.certificate.location',
     ],
     [
       config['ssl.client.auth'] !== 'none' && !hasCertificateLogins,
@@ -177,7 +155,7 @@ function tlsRules(config: Settings): Rules {
   ];
 }
 
-function loginRules(config: Settings): Rules {
+function loginRules(config: ListenerSecuritySettings): Rules {
   const secret = config['cluster.auth.required'];
   const knowsNodes =
     secret === true ||

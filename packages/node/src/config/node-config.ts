@@ -10,6 +10,7 @@ import { closestSpelling } from '@relevo/base/closest-spelling';
 import { z } from 'zod';
 import { CLIENT_PROTOCOLS } from './client-protocols.ts';
 import { erasureConfigErrors } from './erasure-limits.ts';
+import { exposureErrors } from './exposure-rules.ts';
 import { groupConfigErrors } from './group-config.ts';
 import { securityConfigErrors } from './listener-security.ts';
 import { REDACTED_VALUE, SECRET_SETTINGS } from './security-config.ts';
@@ -143,6 +144,8 @@ export function resolveConfig(sources: ConfigSources): NodeConfig {
   const config =
     mistakes.length === 0 && parsed.success ? withDerived(parsed.data, merged) : undefined;
   if (config !== undefined) mistakes.push(...securityConfigErrors(config));
+  if (config !== undefined && mistakes.length === 0)
+    mistakes.push(...exposureErrors(config, merged));
   if (mistakes.length > 0 || config === undefined) {
     const lines = mistakes.map((mistake) => `\n  - ${mistake}`).join('');
     const nothing = sources.file === undefined && Object.keys(merged).length === 0;

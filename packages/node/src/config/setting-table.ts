@@ -159,8 +159,9 @@ export const NODE_SETTING_TABLE = {
     text:
       'Whether callers of the internal services must authenticate. `auto` is for the rolling ' +
       'restart that introduces a secret: authentication becomes mandatory as soon as all nodes ' +
-      'support it.',
-    defaultText: 'true with a secret, false without',
+      'support it. A node without a secret or `cluster.node.subjects` offers these services beyond ' +
+      'loopback only if this is set to `false`.',
+    defaultText: 'true with a secret',
   },
   'cluster.round.trip.ms': {
     schema: integerRangeSettingSchema(0, 400).default(0),

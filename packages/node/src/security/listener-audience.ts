@@ -5,10 +5,8 @@
  */
 import { ApiError } from '@relevo/base/errors';
 import type { CallContext, Logger, RpcRoute } from '@relevo/base/ports';
-import {
-  clientListeners,
-  misleadinglyNamedPlaintextListeners,
-} from '../config/listener-security.ts';
+import { isLoopbackAddress } from '../config/listener-addresses.ts';
+import { clientListeners } from '../config/listener-security.ts';
 import type { NodeConfig } from '../config/node-config.ts';
 import { parseSemicolonSeparatedList } from '../config/security-config.ts';
 
@@ -41,8 +39,6 @@ export function rpcRoutesForListener(
   });
 }
 
-const LOOPBACK = /^(127\.\d+\.\d+\.\d+|localhost|\[::1\]):\d+$/;
-
 /** Logs how the internal services (replication, controllers) are protected, and warns if they are open to all. */
 export function logInternalServiceExposure(
   config: NodeConfig,
@@ -57,7 +53,7 @@ export function logInternalServiceExposure(
         `the internal services (replication and controllers) are protected by ${hasSecret ? 'the cluster secret' : 'certificates'}`,
         where,
       );
-    } else if (LOOPBACK.test(address)) {
+    } else if (isLoopbackAddress(address)) {
       logger.info(
         'the internal services (replication and controllers) are open to every process on this machine',
         where,
@@ -76,13 +72,8 @@ export function logInternalServiceExposure(
 
 /** Warns of listeners that serve clients without a login. */
 export function warnOfUnauthenticatedListeners(config: NodeConfig, logger: Logger): void {
-  for (const listener of misleadinglyNamedPlaintextListeners(config)) {
-    logger.warn(`${listener} is NOT secure: it is plaintext, without TLS or authentication`, {
-      do: 'configure certificates and logins (docs/operating/security.md), or give the listener another name',
-    });
-  }
   const open = clientListeners(config).filter(
-    ({ address, isLoginOptional }) => isLoginOptional && !LOOPBACK.test(address),
+    ({ address, isLoginOptional }) => isLoginOptional && !isLoopbackAddress(address),
   );
   if (open.length === 0) return;
   logger.warn('clients from other machines can use this node without a login', {

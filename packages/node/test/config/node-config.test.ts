@@ -51,6 +51,7 @@ test('each listener has its own advertised address, or advertises its listen add
       ...minimal,
       'listener.grpc': ['inside://0.0.0.0:9093', 'outside://0.0.0.0:19093', 'third://10.0.0.1:1'],
       'inter.broker.listener.name': 'outside',
+      'cluster.secret.file': 'secret',
     },
     environment: {
       RELEVO_ADVERTISED_GRPC: 'outside://localhost:19093, inside://broker-1:9093',

@@ -28,12 +28,8 @@ function configWith(settings) {
   return resolveConfig({ file: JSON.parse(JSON.stringify(all)) });
 }
 
-test('the name of a listener counts only once security is configured', () => {
+test('the name of a listener is its protocol', () => {
   const named = { 'listener.kafka': 'SASL_SSL://127.0.0.1:9092' };
-  expect(listenerSecurityOf(configWith(named), 'SASL_SSL')).toMatchObject({
-    hasTls: false,
-    login: 'none',
-  });
   expect(listenerSecurityOf(configWith({ ...named, ...SECURE }), 'SASL_SSL')).toEqual({
     hasTls: true,
     login: 'sasl',
@@ -75,7 +71,11 @@ test('enforce is refused if it would lock everybody out, but a node never ignore
   expect(aclModeOf(resolveNodeSettings(configWith({}), stored, 1).config)).toBe('enforce');
 });
 
-const OUTSIDE = { 'listener.grpc': '192.0.2.1:9093', 'listener.kafka': '0.0.0.0:9092' };
+const OUTSIDE = {
+  'cluster.secret.file': 's',
+  'listener.grpc': '192.0.2.1:9093',
+  'listener.kafka': '0.0.0.0:9092',
+};
 
 test.each([
   [{}, 0],

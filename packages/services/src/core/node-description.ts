@@ -2,7 +2,6 @@ import type { ExpiryPause } from '@relevo/base/expiry-clock';
 import type { CertificateExpiry } from '@relevo/base/ports';
 import { VERSION } from '@relevo/base/version';
 import type { AdvertisedListener } from '@relevo/controller/parts/brokers';
-import { misleadinglyNamedPlaintextListeners } from '@relevo/node/config/listener-security';
 import type { NodeConfig, Voter } from '@relevo/node/config/node-config';
 import type { BrokerOverload, SkewedMachineClock } from '@relevo/node/peers/calls/inspection';
 
@@ -52,6 +51,7 @@ export interface NodeDescription extends Omit<NodeRuntimeStatus, 'offline' | 'da
   readonly unready: string;
   readonly interBrokerListener: string;
   readonly clusterListeners: readonly string[];
+  /** Always empty, because a node with such a listener does not start. */
   readonly insecureListeners: readonly string[];
   readonly securityTransition: string;
   readonly offlineReplicas: readonly string[];
@@ -84,7 +84,7 @@ export const describeNode = (
   unready: state.unready ?? '',
   interBrokerListener: config['inter.broker.listener.name'],
   clusterListeners: config['cluster.listener.names'],
-  insecureListeners: misleadinglyNamedPlaintextListeners(config),
+  insecureListeners: [],
   membership:
     state.membership === 'secret' || config['cluster.node.subjects'] === ''
       ? state.membership
