@@ -51,7 +51,7 @@ export interface ProcessHost extends StandardStreams {
   exitCode: ExitCode;
   /**
    * For commands that run until they are stopped. From then on stdout and stderr are a log, which drops what it
-   * cannot write, and `nohup` protects the command.
+   * cannot write, `nohup` protects the command, and new files are closed to other users.
    */
   runAsService?(): void;
 }

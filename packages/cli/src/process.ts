@@ -3,6 +3,7 @@ import { Writable } from 'node:stream';
 import { fileURLToPath } from 'node:url';
 import { isDetachedFromTerminal, preserveExitCodeAfterHangup } from '@relevo/runtime/hangup';
 import { logOutput } from '@relevo/runtime/log-output';
+import { closeNewFilesToOthers } from '@relevo/runtime/private-files';
 import type { ProcessHost } from './context.ts';
 import { EXIT_CODES } from './exit-codes.ts';
 import { loadCommands, runProgram } from './program.ts';
@@ -33,6 +34,7 @@ const host: ProcessHost = {
   },
   exitCode: EXIT_CODES.ok,
   runAsService(): void {
+    closeNewFilesToOthers();
     Object.assign(host, { stdout: asLog(process.stdout), stderr: asLog(process.stderr) });
     ignoresHangup = isDetachedFromTerminal();
     if (ignoresHangup) process.on('SIGHUP', () => undefined);

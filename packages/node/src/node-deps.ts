@@ -21,6 +21,8 @@ export interface NodeDeps extends InjectableIoPorts {
   readonly certificates?: () => readonly CertificateExpiry[];
   /** Returns why the changed TLS files on disk were not loaded, or undefined if they are in use. */
   readonly tlsRefusal?: () => string | undefined;
+  /** Returns an entry of each of the node's directories that is open to other users of the machine. */
+  readonly openFiles?: () => readonly string[];
   /** The object store for tiered storage and restore points, from `archive.store`. */
   readonly objectStore?: ObjectStore | undefined;
   /**

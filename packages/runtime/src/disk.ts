@@ -32,6 +32,7 @@ import {
 import { open, rename } from 'node:fs/promises';
 import { devNull } from 'node:os';
 import { dirname } from 'node:path';
+import { PRIVATE_DIRECTORY_MODE } from '@relevo/base/file-modes';
 import { DiskError } from '@relevo/base/ports';
 import type { DirectoryEntry, Disk, DiskFile, ReplaceFileOffEventLoop } from '@relevo/base/ports';
 import { LOST_AND_FOUND_DIRECTORY_NAME } from './data-entries.ts';
@@ -47,6 +48,9 @@ const MODES = {
   existing: constants.O_RDWR,
   readOnly: constants.O_RDONLY,
 } as const;
+
+/** Only the broker writes its files. Its group may read them, for backups. */
+const FILE_MODE = 0o640;
 
 /** Linux reads at most 2^31 bytes minus one page per call. */
 const IO_BYTES_MAX = 2 ** 30;
@@ -224,7 +228,7 @@ class NodeFile implements DiskFile {
 
 function writeOffLoop(path: string, bytes: Uint8Array): Promise<void> {
   return new Promise<void>((resolve, reject) => {
-    openCallback(path, MODES.create, 0o644, (openError, fd) => {
+    openCallback(path, MODES.create, FILE_MODE, (openError, fd) => {
       if (openError !== null) return reject(diskErrorFrom(openError, 'open', path));
       const close = (writeError: Error | null): void => {
         closeCallback(fd, (closeError) => {
@@ -252,7 +256,7 @@ function writeAll(
 }
 
 async function writeAndSync(path: string, bytes: Uint8Array): Promise<void> {
-  const file = await open(path, 'w', 0o644);
+  const file = await open(path, 'w', FILE_MODE);
   try {
     await file.writeFile(bytes);
     await fdatasyncFile(file);
@@ -299,7 +303,7 @@ export class NodeDisk implements Disk {
   open(path: string, mode: 'create' | 'existing' | 'readOnly'): DiskFile {
     return new NodeFile(
       path,
-      attempt('open', path, () => openSync(path, MODES[mode], 0o644)),
+      attempt('open', path, () => openSync(path, MODES[mode], FILE_MODE)),
     );
   }
 
@@ -319,12 +323,12 @@ export class NodeDisk implements Disk {
   }
 
   makeDirectory(path: string): void {
-    attempt('make', path, () => mkdirSync(path, { recursive: true }));
+    attempt('make', path, () => mkdirSync(path, { recursive: true, mode: PRIVATE_DIRECTORY_MODE }));
   }
 
   async makeFiles(directory: string, files: ReadonlyMap<string, Uint8Array>): Promise<void> {
     await new Promise<void>((resolve, reject) => {
-      mkdir(directory, (error) => {
+      mkdir(directory, PRIVATE_DIRECTORY_MODE, (error) => {
         if (error === null || error.code === 'EEXIST') resolve();
         else reject(diskErrorFrom(error, 'make', directory));
       });

@@ -17,6 +17,13 @@ const ONE = Uint8Array.of(1);
 describe('a directory', () => {
   objectStoreContract((body) => body(newStore()));
 
+  test('is closed to other users', async () => {
+    const store = newStore();
+    await store.put('a/b', [ONE]);
+    for (const name of ['', '.tmp', 'a', 'a/b'])
+      expect(fs.statSync(join(store.location, name)).mode & 0o007, name).toBe(0);
+  });
+
   test('keeps neither empty folders nor the files of dead writers', async () => {
     const store = newStore();
     fs.mkdirSync(join(store.location, '.tmp'), { recursive: true });

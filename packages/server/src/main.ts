@@ -20,9 +20,11 @@ import { logOutput } from '@relevo/runtime/log-output';
 import { sharedBufferPool } from '@relevo/runtime/memory';
 import { memoryLimitBytes } from '@relevo/runtime/memory-limit';
 import { createIoPorts, type ProcessIoPorts } from '@relevo/runtime/ports';
+import { closeNewFilesToOthers, watchOpenFiles } from '@relevo/runtime/private-files';
 import { watchOwnProcessExit } from '@relevo/runtime/process-end';
 import { schemaRegistryHttpGet } from '@relevo/runtime/registry-get';
 import { mirrorSourceAuthHelpers } from '@relevo/runtime/source-logins';
+import { DirectoryStore } from '@relevo/runtime/stores/directory-store';
 import {
   listenerNetworkOptionsOf,
   openArchiveObjectStore,
@@ -76,6 +78,7 @@ export async function runBroker(
     printLast(escapeControlCharacters(errorMessageOf(error), '\n'));
     return EXIT.configuration;
   }
+  closeNewFilesToOthers();
   adaptHeapGrowth(memoryBytes);
   sharedBufferPool.fitInto(memoryBytes);
   for (const reason of warnings)
@@ -99,12 +102,14 @@ export async function runBroker(
     .set(1);
   const end = watchOwnProcessExit(ports.logger);
   const prefetch = dnsPrefetchMetadataObserver(config);
+  let openFiles: (() => readonly string[]) | undefined;
   const node = createNode(
     config,
     {
       ...ports,
       ...secrets,
       objectStore,
+      openFiles: () => openFiles?.() ?? [],
       registryGet: schemaRegistryHttpGet,
       sourceLogins: mirrorSourceAuthHelpers,
       codecs: compressionCodecs,
@@ -136,6 +141,8 @@ export async function runBroker(
     end.markExplained();
     return reportFailure('cannot start', error);
   }
+  const stores = objectStore instanceof DirectoryStore ? [objectStore.location] : [];
+  openFiles = watchOpenFiles([config['log.dir'], ...stores], ports.logger);
   if (objectStore !== undefined) {
     probeObjectStore(objectStore, config).catch((error: unknown) =>
       ports.logger.error('archive.store does not work', { reason: errorMessageOf(error) }),

@@ -1,4 +1,13 @@
-import { cpSync, mkdtempSync, readFileSync, readdirSync, rmSync, writeFileSync } from 'node:fs';
+import {
+  chmodSync,
+  cpSync,
+  mkdtempSync,
+  readFileSync,
+  readdirSync,
+  rmSync,
+  statSync,
+  writeFileSync,
+} from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { compressionCodecs } from '@relevo/runtime/compression';
@@ -38,6 +47,13 @@ test('keys of any characters and lengths are found, in the order of JavaScript',
   expect(keys.map((key) => store.get(key))).toEqual(keys);
   expect(await store.keys({}, 1_000)).toEqual(keys.sort());
   await storage.close();
+});
+
+test('the folder is closed to other users, also one that an earlier version has left open', async () => {
+  const [added, older] = [join(directory(), 'app'), directory()];
+  chmodSync(older, 0o2775);
+  for (const path of [added, older]) await (await open(path, ['a'])).close();
+  expect([statSync(added).mode & 0o007, statSync(older).mode & 0o7777]).toEqual([0, 0o2770]);
 });
 
 test('instances share a directory, find their stores again, and drop those of deleted changelogs', async () => {

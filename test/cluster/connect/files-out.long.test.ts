@@ -53,6 +53,13 @@ test('files are closed by size, and the last one by age', async () => {
   expect(filesOf('closed').map((file) => statSync(file).size)).toEqual([1000, 1000, 500]);
 });
 
+test('other users cannot read the files, also when the worker runs in an application', async () => {
+  await stage.write('private', [{ value: 'a' }]);
+  await deliver(stage, pipelineOf('private', { format: 'lines' }), 1);
+  const paths = [join(stage.directory, 'out', 'private'), ...filesOf('private')];
+  expect(paths.map((path) => statSync(path).mode & 0o007)).toEqual([0, 0]);
+});
+
 test('files that are committed but cannot be published appear with the next worker', async () => {
   await stage.write('blocked', [{ value: 'a' }]);
   const pipeline = pipelineOf('blocked', { path: '.', maxAge: 1 });

@@ -47,30 +47,35 @@ test.for(['022', '077'])(
   },
 );
 
-test('after a killed relevo start of root, the error names the owner', async (context) => {
-  const data = scratchDirectory();
-  giveToUser(context, data);
-  const start = [
-    PROGRAM,
-    'start',
-    '--brokers',
-    '1',
-    '--data',
-    data,
-    '--port',
-    `${await freePorts(1)}`,
-  ];
-  const ofRoot = run([process.execPath, ...start]);
-  await until('it runs', () => ofRoot.output().includes('Ctrl-C stops'), { state: ofRoot.output });
-  const pid = pidIn(join(data, 'broker-1', '.lock'));
-  ofRoot.child.kill('SIGKILL');
-  await until('its broker ends', () => !isAlive(pid));
-  const refused = run([...AS_USER, ...start]);
-  expect(await refused.ended()).toBe(1);
-  expect(refused.output()).toContain(
-    `as after a start with sudo: change the owner (chown -R ${USER} ${data})`,
-  );
-});
+test.for(['', 'new'])(
+  'after a killed relevo start of root, the error names the owner (folder %j)',
+  async (folder, context) => {
+    const home = scratchDirectory();
+    giveToUser(context, home);
+    const data = join(home, folder);
+    const start = [
+      PROGRAM,
+      'start',
+      '--brokers',
+      '1',
+      '--data',
+      data,
+      '--port',
+      `${await freePorts(1)}`,
+    ];
+    const ofRoot = run([process.execPath, ...start]);
+    await until('it runs', () => ofRoot.output().includes('Ctrl-C stops'), {
+      state: ofRoot.output,
+    });
+    const pid = pidIn(join(data, 'broker-1', '.lock'));
+    ofRoot.child.kill('SIGKILL');
+    await until('its broker ends', () => !isAlive(pid));
+    const refused = run([...AS_USER, ...start]);
+    expect(await refused.ended()).toBe(1);
+    const cause = folder === '' ? 'as after a start with sudo' : 'belongs to 0:0';
+    expect(refused.output()).toContain(`${cause}: change the owner (chown -R ${USER} ${data})`);
+  },
+);
 
 test("root's lost+found is ignored by the broker and by log verify", async (context) => {
   const { cluster, broker, args } = await loneBroker();

@@ -11,6 +11,7 @@ import {
 import { diagnoseCopies } from './check-copies.ts';
 import { diagnoseDeletedTopics } from './check-deleted-topics.ts';
 import { diagnoseExpiryPauses } from './check-expiry.ts';
+import { diagnoseOpenFiles } from './check-files.ts';
 import { diagnoseListeners, diagnoseClusterSecret } from './check-listeners.ts';
 import { diagnoseBrokerLoad } from './check-load.ts';
 import { diagnoseMirrors } from './check-mirrors.ts';
@@ -63,6 +64,7 @@ export const runDoctorChecks = (facts: DoctorClusterFacts): readonly DoctorFindi
   ...diagnoseFrozenTopics(facts),
   ...diagnoseListeners(facts),
   ...diagnoseClusterSecret(facts),
+  ...diagnoseOpenFiles(facts),
   ...diagnoseCertificates(facts),
   ...diagnoseAcls(facts),
   ...diagnoseDeadLetterAcls(facts),

@@ -31,6 +31,7 @@ export type DoctorCheckName =
   | 'archive'
   | 'mirrors'
   | 'listeners'
+  | 'files'
   | 'certificates'
   | 'rights'
   | 'secret';

@@ -133,6 +133,7 @@ export interface PlannedLocalCluster extends LocalCluster {
 /** Works out the brokers, ports and paths for `relevo start`, without writing files. Throws if it cannot start. */
 export function planLocalCluster(options: LocalClusterLayoutOptions): PlannedLocalCluster {
   const directory = resolve(options.directory);
+  refuseOtherOwner(directory, [descriptionFile(directory), pidFile(directory)], constants.R_OK);
   refuseForeign(directory);
   const runBy = runnerOf(directory);
   const found = options.fresh ? undefined : foundDescription(directory, options);
@@ -166,7 +167,8 @@ export function planLocalCluster(options: LocalClusterLayoutOptions): PlannedLoc
         `not relevo, remove ${pidFile(directory)}), or add brokers with a higher --brokers`,
     );
   }
-  refuseOtherOwner(directory, brokers);
+  const logFiles = brokers.map(({ logFile }) => logFile);
+  refuseOtherOwner(directory, [pidFile(directory), ...logFiles], constants.W_OK);
   const files = isNew ? filesBefore(directory, description) : { oldFiles: [], foreignFiles: [] };
   return {
     directory,
@@ -519,11 +521,10 @@ function filesBefore(
 }
 
 /** Throws if the cluster's files belong to another user, as they do after a start with sudo. */
-function refuseOtherOwner(directory: string, brokers: readonly LocalBroker[]): void {
-  const logFiles = brokers.map(({ logFile }) => logFile);
-  for (const path of [directory, pidFile(directory), ...logFiles]) {
+function refuseOtherOwner(directory: string, files: readonly string[], access: number): void {
+  for (const path of [directory, ...files]) {
     try {
-      accessSync(path, constants.W_OK);
+      accessSync(path, access);
     } catch (thrown) {
       const isDenied = thrown instanceof Error && 'code' in thrown && thrown.code === 'EACCES';
       if (isDenied && existsSync(path))

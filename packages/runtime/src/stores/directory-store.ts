@@ -8,6 +8,7 @@ import { mkdir, open, readdir, rename, rm, rmdir, stat, unlink } from 'node:fs/p
 import type { FileHandle } from 'node:fs/promises';
 import { dirname, join } from 'node:path';
 import { errorMessageOf } from '@relevo/base/errors';
+import { PRIVATE_DIRECTORY_MODE, PRIVATE_FILE_MODE } from '@relevo/base/file-modes';
 import { StoreError } from '@relevo/base/object-store';
 import type { ByteRange, ObjectStore, StoredObject } from '@relevo/base/object-store';
 import { fsyncFile, fdatasyncFile } from '../file-sync.ts';
@@ -31,6 +32,7 @@ const STALE_MS = 3_600_000;
 /** The most attempts to move a new object into its folder, which a concurrent deletion may have just removed. */
 const RENAME_ATTEMPTS_MAX = 10;
 const PAGE_KEYS_MAX = 256;
+const FOLDERS = { recursive: true, mode: PRIVATE_DIRECTORY_MODE } as const;
 const REFUSALS = new Set(['EACCES', 'EPERM', 'EROFS', 'ENOTDIR', 'EEXIST']);
 
 export class DirectoryStore implements ObjectStore {
@@ -133,8 +135,7 @@ export class DirectoryStore implements ObjectStore {
 
   async #prepare(): Promise<void> {
     if (this.#isCreated) await this.#checkMounted();
-    else if (await mkdir(this.#temporary, { recursive: true }))
-      await syncFolder(dirname(this.location));
+    else if (await mkdir(this.#temporary, FOLDERS)) await syncFolder(dirname(this.location));
     this.#isCreated = true;
     if (performance.now() - this.#sweptAtMs < STALE_MS) return;
     this.#sweptAtMs = performance.now();
@@ -185,7 +186,7 @@ async function withFile<Result>(
   flags: 'r' | 'wx',
   use: (file: FileHandle) => Promise<Result>,
 ): Promise<Result> {
-  const file = await open(path, flags);
+  const file = await open(path, flags, PRIVATE_FILE_MODE);
   try {
     return await use(file);
   } finally {
@@ -196,7 +197,7 @@ async function withFile<Result>(
 async function moveFile(from: string, to: string): Promise<void> {
   for (let attempt = 1; ; attempt++) {
     try {
-      await mkdir(dirname(to), { recursive: true });
+      await mkdir(dirname(to), FOLDERS);
       return await rename(from, to);
     } catch (error) {
       // Node.js reports a folder that vanishes during `mkdir` as ENOTDIR.

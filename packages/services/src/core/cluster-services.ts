@@ -31,7 +31,7 @@ export interface ClusterServicesDeps
     LogDirUsageServiceDeps,
     OverloadDeps,
     Pick<BackupServiceDeps, 'client'>,
-    Pick<NodeDeps, 'certificates' | 'tlsRefusal' | 'metrics'> {
+    Pick<NodeDeps, 'certificates' | 'tlsRefusal' | 'openFiles' | 'metrics'> {
   readonly publisher: MetadataPublisher;
   readonly partitions:
     | (LogDirUsageServiceDeps['partitions'] & Pick<PartitionIo, 'isConfirmed'>)
@@ -80,6 +80,7 @@ export function createClusterServices(
       unready: deps.unready(),
       membership: health.membership,
       tlsRefusal: deps.tlsRefusal?.() ?? '',
+      openFiles: deps.openFiles?.() ?? [],
       certificates: deps.certificates?.() ?? [],
       expiryPause: deps.expiry.pause(),
       aclMode: deps.access.mode,

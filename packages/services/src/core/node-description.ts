@@ -31,6 +31,7 @@ export interface NodeRuntimeStatus {
   };
   readonly certificates: readonly CertificateExpiry[];
   readonly tlsRefusal: string;
+  readonly openFiles: readonly string[];
   readonly expiryPause: ExpiryPause | undefined;
   readonly aclMode: string;
   readonly overloads: readonly BrokerOverload[];
@@ -91,6 +92,7 @@ export const describeNode = (
       : 'certificate',
   certificates: state.certificates,
   tlsRefusal: state.tlsRefusal,
+  openFiles: state.openFiles,
   expiryPause: state.expiryPause,
   aclMode: state.aclMode,
   securityTransition: config['security.transition'],

@@ -7,9 +7,11 @@
  *   .CHANGELOG/PARTITION/KEY    an entry
  */
 import { randomUUID } from 'node:crypto';
+import { chmod, mkdir, stat } from 'node:fs/promises';
 import { createRequire } from 'node:module';
 import { resolve } from 'node:path';
 import { errorMessageOf } from '@relevo/base/errors';
+import { MODE_OF_OTHERS, PRIVATE_DIRECTORY_MODE } from '@relevo/base/file-modes';
 import type { Logger } from '@relevo/base/ports';
 import { RelevoError } from '@relevo/client';
 import type { ClassicLevel } from 'classic-level';
@@ -43,6 +45,9 @@ export async function openLevelDbStateStorage(
   changelogIds: readonly string[],
   deps: DiskDeps,
 ): Promise<StateStoreBackend> {
+  await makePrivate(directory, deps).catch((cause: unknown) => {
+    throw storageError({ location: resolve(directory) }, cause);
+  });
   const db = await openFirstFree(directory, deps);
   try {
     const id = db.getSync('!id') ?? randomUUID().slice(0, 8);
@@ -62,6 +67,20 @@ export async function openLevelDbStateStorage(
     await db.close();
     throw storageError(db, cause);
   }
+}
+
+/** LevelDB's files cannot be given a mode, so their folder keeps other users out, also if it exists already. */
+async function makePrivate(directory: string, { logger }: DiskDeps): Promise<void> {
+  await mkdir(directory, { recursive: true, mode: PRIVATE_DIRECTORY_MODE });
+  const { mode } = await stat(directory);
+  if ((mode & MODE_OF_OTHERS) === 0) return;
+  // Only the owner may do this, and a container may have got another user id since.
+  await chmod(directory, mode & ~MODE_OF_OTHERS).catch((error: unknown) =>
+    logger.warn('other users can read the local state: close its folder with chmod o=', {
+      directory,
+      why: errorMessageOf(error),
+    }),
+  );
 }
 
 async function openFirstFree(directory: string, deps: DiskDeps): Promise<ClassicLevel> {

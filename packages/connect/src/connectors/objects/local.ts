@@ -5,6 +5,7 @@ import { access, mkdir, open, readdir, rename, rm, stat } from 'node:fs/promises
 import type { FileHandle } from 'node:fs/promises';
 import { dirname, join, resolve } from 'node:path';
 import { promisify } from 'node:util';
+import { PRIVATE_DIRECTORY_MODE, PRIVATE_FILE_MODE } from '@relevo/base/file-modes';
 import { z } from 'zod';
 import type { ConnectorFactory, Sink } from '../../connector.ts';
 import { FatalError } from '../../errors.ts';
@@ -86,7 +87,8 @@ class LocalStore implements SinkFileStore {
   /** Creates a file with `make`. Syncs its folder and the parents, which may be new, to make the name durable. */
   async #create(path: string, make: (file: string) => Promise<void>): Promise<void> {
     const file = join(this.name, path);
-    const firstNew = await mkdir(dirname(file), { recursive: true }).catch(explain);
+    const mode = PRIVATE_DIRECTORY_MODE;
+    const firstNew = await mkdir(dirname(file), { recursive: true, mode }).catch(explain);
     await make(file).catch(explain);
     if (process.platform === 'win32') return;
     const top = firstNew && firstNew.length <= this.name.length ? dirname(firstNew) : this.name;
@@ -100,7 +102,7 @@ async function withFile<Result>(
   flags: string,
   use: (handle: FileHandle) => Promise<Result>,
 ): Promise<Result> {
-  const handle = await open(path, flags);
+  const handle = await open(path, flags, PRIVATE_FILE_MODE);
   try {
     return await use(handle);
   } finally {

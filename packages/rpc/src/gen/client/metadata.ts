@@ -817,7 +817,7 @@ export interface NodeDescription {
   readonly repairedSegments: number;
   /**
    * Listeners whose names promise encryption or authentication, which they do not have. Each as
-   * `listener.kafka SSL://host:port`.
+   * `listener.kafka SSL://host:port`. Only nodes up to version 0.5 start with such a listener.
    */
   readonly insecureListeners: readonly string[];
   /** Empty: the node has no TLS. */
@@ -839,6 +839,11 @@ export interface NodeDescription {
    * The nodes, this one included, whose clocks are more than 10 s from the time that this one uses.
    */
   readonly wrongClocks: readonly WrongClock[];
+  /**
+   * If other users of the node's machine have access to entries of log.dir, or of an archive.store
+   * that is a directory: the path of one such entry for each.
+   */
+  readonly openFiles: readonly string[];
 }
 
 /** Creates a NodeDescription. Missing fields get proto3's default. */
@@ -870,6 +875,7 @@ export const nodeDescription = (init: Partial<NodeDescription> = {}): NodeDescri
   rack: init.rack ?? '',
   overloads: init.overloads ?? [],
   wrongClocks: init.wrongClocks ?? [],
+  openFiles: init.openFiles ?? [],
 });
 
 export const NodeDescriptionCodec: MessageCodec<NodeDescription> = messageCodec(
@@ -914,6 +920,7 @@ function sizeNodeDescription(message: NodeDescription, encoder: Encoder): number
     size += 2 + encoder.close(encoder.open(), sizeNodeOverload(item, encoder));
   for (const item of message.wrongClocks)
     size += 2 + encoder.close(encoder.open(), sizeWrongClock(item, encoder));
+  for (const item of message.openFiles) size += 2 + encoder.stringSize(item);
   return size;
 }
 
@@ -1032,6 +1039,10 @@ function writeNodeDescription(message: NodeDescription, encoder: Encoder): void 
     encoder.nested();
     writeWrongClock(item, encoder);
   }
+  for (const item of message.openFiles) {
+    encoder.varint(258);
+    encoder.string(item);
+  }
 }
 
 function readNodeDescription(decoder: Decoder, end: number): NodeDescription {
@@ -1062,6 +1073,7 @@ function readNodeDescription(decoder: Decoder, end: number): NodeDescription {
   let rack: string = '';
   const overloads: NodeOverload[] = [];
   const wrongClocks: WrongClock[] = [];
+  const openFiles: string[] = [];
   while (decoder.at < end) {
     const tag = decoder.uint32();
     switch (tag) {
@@ -1146,6 +1158,9 @@ function readNodeDescription(decoder: Decoder, end: number): NodeDescription {
       case 226:
         wrongClocks.push(readWrongClock(decoder, decoder.end()));
         break;
+      case 258:
+        openFiles.push(decoder.string());
+        break;
       default:
         decoder.skip(tag);
     }
@@ -1179,6 +1194,7 @@ function readNodeDescription(decoder: Decoder, end: number): NodeDescription {
     rack,
     overloads,
     wrongClocks,
+    openFiles,
   };
 }
 
