@@ -85,7 +85,8 @@ async function answersOf(ipv4: string, ipv6Port: number) {
   for (const [at, subnet] of SUBNETS.entries()) {
     const others = await refused(`granted-${at}`);
     const granted = CLIENTS.filter((host) => !others.includes(host));
-    answers[subnet] = `${codes[at]}; in: ${granted}; out: ${await refused(`denied-${at}`)}`;
+    const denied = await refused(`denied-${at}`);
+    answers[subnet] = `${codes[at].join()}; in: ${granted.join()}; out: ${denied.join()}`;
   }
   return answers;
 }
