@@ -140,7 +140,7 @@ test.skipIf(!kafka)(
 
     const findings = (await fresh.run(['doctor', '--json'])).stdout;
     const commands = JSON.parse(findings)
-      .findings.filter(({ found }) => found?.includes('never match'))
+      .checks.filter(({ found }) => found?.includes('never match'))
       .map(({ change }) => /relevo (acl revoke .*)$/.exec(change)[1]);
     expect(commands).toHaveLength(2);
     for (const command of commands) {
