@@ -102,14 +102,14 @@ export async function runBroker(
     .set(1);
   const end = watchOwnProcessExit(ports.logger);
   const prefetch = dnsPrefetchMetadataObserver(config);
-  let openFiles: (() => readonly string[]) | undefined;
+  let openFiles = (): readonly string[] => [];
   const node = createNode(
     config,
     {
       ...ports,
       ...secrets,
       objectStore,
-      openFiles: () => openFiles?.() ?? [],
+      openFiles: () => openFiles(),
       registryGet: schemaRegistryHttpGet,
       sourceLogins: mirrorSourceAuthHelpers,
       codecs: compressionCodecs,
