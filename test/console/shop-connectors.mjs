@@ -11,3 +11,8 @@ export const failing = () => ({
   convert: ({ value }) => value,
   open: () => ({ write: () => Promise.reject(new Error('the archive answers <b>503</b>')) }),
 });
+
+export const discarding = () => ({
+  convert: ({ value }) => value,
+  open: () => ({ write: () => Promise.resolve() }),
+});
