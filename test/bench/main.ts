@@ -1,5 +1,5 @@
 /**
- * `npm run bench -- [NAME] [options]`, or `npm run bench:NAME -- [options]`
+ * `npm run bench -- [NAME] [options]`
  *
  * Runs one of `benchmarks.ts`; default: throughput. The head of its file lists its options. Exits with 1 if
  * it fails, and with 2 if the command line is wrong.
