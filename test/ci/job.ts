@@ -2,8 +2,6 @@
 
 export interface Job {
   readonly name: string;
-  /** The jobs that were merged into this one. `.ci/run` takes their names too. */
-  readonly formerNames?: readonly string[];
   /**
    * For bash, in the root folder. `$FRESH_SEED` is another number in each run. `$SINCE` is the
    * commit of `--since`, or else the last release.

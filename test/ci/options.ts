@@ -95,7 +95,7 @@ function readCause([name, cause, ...words]: readonly string[], table: readonly J
 }
 
 function jobNamed(name: string, table: readonly Job[]): Job {
-  const found = table.find((job) => job.name === name || job.formerNames?.includes(name));
+  const found = table.find((job) => job.name === name);
   if (found === undefined)
     throw new Error(`there is no job "${name}"; .ci/run full --list shows all`);
   return found;

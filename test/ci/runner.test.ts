@@ -209,11 +209,6 @@ test('full takes first the jobs that have gone longest without a run, on whateve
   expect((await run('full --minutes 5', table)).started).toBe('c b a');
 });
 
-test('the names of merged jobs run the merged job once', async () => {
-  const table = [job('a', 'true', { formerNames: ['a-1', 'a-2'] }), job('b')];
-  expect(await run('a-2 b a-1', table)).toMatchObject({ code: 0, started: 'a b' });
-});
-
 test('each run reminds of a failure until its cause is recorded', async () => {
   const table = [job('a', 'false'), job('b'), job('c', 'echo SKIPPED: needs kcat')];
   await run('a c', table, { env: { ...process.env, FRESH_SEED: '77' } });

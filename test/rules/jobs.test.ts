@@ -8,7 +8,6 @@ import { minutesOf, runsFile } from '../ci/job.ts';
 import type { Job } from '../ci/job.ts';
 import { JOBS } from '../ci/jobs.ts';
 import { NEEDS } from '../ci/needs.ts';
-import { readCommand } from '../ci/options.ts';
 import { seededTests } from '../ci/seeded-tests.ts';
 import { Sources, listTestFiles } from '../ci/sources.ts';
 import { CLIENTS_OF, MODES, SUBJECTS } from '../faults/chaos/modes.ts';
@@ -130,7 +129,7 @@ test.each([
 });
 
 test('the rows name only what exists', () => {
-  const names = JOBS.flatMap(({ name, formerNames = [] }) => [name, ...formerNames]);
+  const names = JOBS.map(({ name }) => name);
   expect(new Set(names).size).toBe(names.length);
   const wrong = JOBS.flatMap(({ name, covers, about = [], needs = [], tests }) =>
     [
@@ -146,11 +145,6 @@ test('the rows name only what exists', () => {
     ].map((what) => `${name}: ${what}`),
   );
   expect(wrong).toEqual([]);
-});
-
-test('the names of released jobs keep working', () => {
-  for (const name of read('test/rules/job-names.txt').trim().split('\n'))
-    expect(readCommand([name], JOBS)).toMatchObject({ mode: 'named', jobs: [expect.anything()] });
 });
 
 test('the table has no long lines, and is formatted like all other code', () => {

@@ -22,9 +22,6 @@ const BUNDLERS_ON_GIT = 'bundlers --git --tarballs dist/from-git';
 export const DELIVERY: readonly Job[] = [
   // It needs about one core on average. The rest is for starting pods, because a broker without CPU time is fenced.
   suite('kubernetes', [950, 1.5], 'kubernetes', {
-    formerNames: ['restarts', 'faults', 'values', 'reinstall', 'guide', 'upgrade'].map(
-      (part) => `kubernetes-${part}`,
-    ),
     about: [
       'deploy/kubernetes/{relevo/,README.md}',
       'test/kubernetes/',
@@ -89,7 +86,6 @@ export const DELIVERY: readonly Job[] = [
   }),
   // The bundlers get the package that the first suite has installed from git.
   suite('packages-and-bundlers', [690, 1], `packages && npm run suite -- ${BUNDLERS_ON_GIT}`, {
-    formerNames: ['bundlers-git', 'packages-node-24'],
     about: [...PACKING, 'scripts/bootstrap', 'package-lock.json', 'test/cluster/install/'],
     needs: ['micromamba'],
     covers: ALL,

@@ -27,7 +27,6 @@ export const GATE: readonly Job[] = [
   }),
   tests('kafka-answers', [60, 1.1], 'interop test/interop/differential/'),
   tests('test', [95, 2], 'unit,features', {
-    formerNames: ['node-24'],
     command: 'npm test --',
     covers: WITH_CONSOLE,
   }),
