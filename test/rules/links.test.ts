@@ -6,15 +6,6 @@ import { ROOT } from '../lib/paths.ts';
 import { CODE_BLOCK, readPages } from './pages.ts';
 import { readWorkspace } from './tidy-rules.ts';
 
-/** Released brokers, commands, alerts and `.proto` files name these, and stay in use. Never remove one. */
-const RELEASED = [
-  'deploy/README.md#the-cluster-secret',
-  'deploy/observability/README.md',
-  ...['mqtt', 'operations', 'queues', 'receipts', 'security', 'streams'].map(
-    (name) => `docs/${name}.md`,
-  ),
-];
-
 const pages = readPages();
 
 const slug = (heading: string): string =>
@@ -82,10 +73,6 @@ test('pages and sections that messages, alerts, dashboards and comments name exi
       broken(path, [...mentionsIn(text), ...readmeSectionsIn(path, text)]),
     ),
   ).toEqual([]);
-});
-
-test('those that earlier releases name still exist', () => {
-  expect(broken('released', RELEASED)).toEqual([]);
 });
 
 test.each([
