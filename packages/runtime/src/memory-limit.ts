@@ -2,6 +2,9 @@
 import { readFileSync } from 'node:fs';
 import { totalmem } from 'node:os';
 
+/** Above `memory.max` a process is killed, and above `memory.high` it is slowed down until it is useless. */
+const V2_LIMITS = ['memory.max', 'memory.high'];
+
 /** Returns the lowest limit of the process's cgroups, as in a container, or else the memory of the machine. */
 export function memoryLimitBytes(): number {
   // Without a limit, Node.js returns 0, nothing, or an impossibly large number.
@@ -19,9 +22,9 @@ export function cgroupLimitBytes(read: (path: string) => string): number {
   const names = (v1 ?? /^0::(.*)$/m.exec(groups)?.[1] ?? '').split('/').filter(Boolean);
   // A container often has its own cgroup mounted as the root, so the search ends there.
   const paths = [...names.keys(), names.length].map((depth) => names.slice(0, depth));
-  const limits = paths.map((path) =>
+  const limits = paths.flatMap((path) =>
     v1 === undefined
-      ? read(['/sys/fs/cgroup', ...path, 'memory.max'].join('/'))
+      ? V2_LIMITS.map((name) => read(['/sys/fs/cgroup', ...path, name].join('/')))
       : /^hierarchical_memory_limit (\d+)$/m.exec(
           read(['/sys/fs/cgroup/memory', ...path, 'memory.stat'].join('/')),
         )?.[1],

@@ -15,6 +15,16 @@ test.each<[string, string, Record<string, string>, number]>([
     },
     200,
   ],
+  [
+    'v2, a slice that is throttled below the limit of its unit',
+    '0::/a.slice/b.service\n',
+    {
+      '/sys/fs/cgroup/a.slice/memory.max': 'max\n',
+      '/sys/fs/cgroup/a.slice/memory.high': '200\n',
+      '/sys/fs/cgroup/a.slice/b.service/memory.max': '300\n',
+    },
+    200,
+  ],
   ['v2, no limit', '0::/a\n', { '/sys/fs/cgroup/a/memory.max': 'max\n' }, Infinity],
   [
     'v1, a container that has its cgroup mounted as the root',
