@@ -14,7 +14,6 @@ export const LICENCE_FILE = /^(licen[cs]e|notice)/i;
 /** Libraries with a notice that is only a comment in a source file. */
 const NOTICES_IN_CODE = {
   '@bufbuild/protobuf': 'dist/esm/wire/varint.js',
-  pako: 'lib/zlib/adler32.js',
 };
 
 /** Libraries that contain compiled code of another project without its notice, which is in notices/. */

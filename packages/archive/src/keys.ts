@@ -1,4 +1,5 @@
 /** Builds and parses the keys of all objects in the object store. README.md shows the layout. */
+import { bytesOfUuid } from '@relevo/base/ids';
 import type { Random } from '@relevo/base/ports';
 
 /**
@@ -52,19 +53,12 @@ export const originalObjectKeyOfCopy = (key: string): string =>
     .replace(/-spare-\d+\/.*/, '')
     .replace(/\/redacted\/([^/]+)\/.*/, '/tails/$1');
 
-export const randomHex = (random: Random, bytes: number): string =>
-  Array.from(random.bytes(bytes), (byte) => byte.toString(16).padStart(2, '0')).join('');
-
-const BASE64URL = 'ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789-_';
+export const randomHex = (random: Random, bytes: number): string => random.bytes(bytes).toHex();
 
 /**
  * The topic id as it appears in object keys. It is in hex, because some file systems ignore case.
  */
-export function topicIdInObjectKey(topicId: string): string {
-  let bits = 0n;
-  for (const digit of topicId) bits = (bits << 6n) | BigInt(BASE64URL.indexOf(digit));
-  return (bits >> 4n).toString(16).padStart(32, '0');
-}
+export const topicIdInObjectKey = (topicId: string): string => bytesOfUuid(topicId).toHex();
 
 /**
  * Returns an object key that no other upload attempt uses, so that a delayed write overwrites

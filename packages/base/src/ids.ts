@@ -77,27 +77,17 @@ export const ZERO_UUID: Uuid = uuid('AAAAAAAAAAAAAAAAAAAAAA');
 /** The topic id of the metadata log, the same as Kafka's. */
 export const METADATA_LOG_TOPIC_ID: Uuid = uuid('AAAAAAAAAAAAAAAAAAAAAQ');
 
-const BASE64_URL = 'ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789-_';
+const UUID_ENCODING = { alphabet: 'base64url', omitPadding: true } as const;
 
 /** Makes an id from 16 bytes, most significant first. */
 export function uuidFromBytes(bytes: Uint8Array): Uuid {
   if (bytes.length !== 16) throw new RangeError(`an id has 16 bytes, got ${bytes.length}`);
-  // Collect character codes, because string concatenation takes three times as long.
-  const units: number[] = [];
-  let bits = 0;
-  let held = 0;
-  for (const byte of bytes) {
-    held = (held << 8) | byte;
-    bits += 8;
-    while (bits >= 6) {
-      bits -= 6;
-      units.push(BASE64_URL.charCodeAt((held >> bits) & 63));
-    }
-    held &= (1 << bits) - 1;
-  }
-  units.push(BASE64_URL.charCodeAt((held << (6 - bits)) & 63));
-  return String.fromCharCode(...units) as Uuid;
+  return bytes.toBase64(UUID_ENCODING) as Uuid;
 }
+
+/** The 16 bytes of an id. Throws a RangeError for any other text. */
+export const bytesOfUuid = (id: string): Uint8Array =>
+  Uint8Array.fromBase64(uuid(id), UUID_ENCODING);
 
 /** `orders-3`: the name of a partition in logs, errors and on disk. */
 export const partitionName = (topic: string, partition: number): string => `${topic}-${partition}`;

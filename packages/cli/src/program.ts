@@ -2,6 +2,7 @@
  * The command tree. Each command has its own module, loaded only when it is used: `relevo broker` must not
  * load what only `relevo bench` needs.
  */
+import { styleText } from 'node:util';
 import { AmbiguousQuantityError } from '@relevo/base/quantities';
 import { VERSION } from '@relevo/base/version';
 import { Command, CommanderError } from 'commander';
@@ -10,7 +11,7 @@ import { refuseEmptyOptionValues } from './empty-values.ts';
 import { CommandError, EXIT_CODES } from './exit-codes.ts';
 import { withKafkaOptionHint } from './foreign-options.ts';
 import { CliOutput } from './cli-output.ts';
-import { COLOUR_STYLE, hasColours, sanitizeForTerminal, terminalStyleOf } from './style.ts';
+import { hasColours, sanitizeForTerminal, terminalStyleOf } from './style.ts';
 
 interface Entry {
   readonly summary: string;
@@ -230,7 +231,7 @@ function settle(command: Command, host: ProcessHost, json: boolean): void {
     getErrHasColors: () => hasColours(host.stderr, host.env),
   });
   // Always style the help text. Commander strips the styles if the output has no colour support.
-  const { bold } = COLOUR_STYLE;
+  const bold = (text: string): string => styleText('bold', text, { validateStream: false });
   command.configureHelp({ styleTitle: bold, styleCommandText: bold, styleOptionTerm: bold });
   command.showHelpAfterError(`(use --help for usage)`);
   for (const below of command.commands) settle(below, host, json);

@@ -1,5 +1,4 @@
 /** Colours, where a terminal shows them. Redirected output and JSON have none. */
-import picocolors from 'picocolors';
 import { escapeControlCharacters } from '@relevo/base/printable';
 
 export type TerminalStyle = Readonly<
@@ -7,9 +6,7 @@ export type TerminalStyle = Readonly<
 >;
 export type Environment = Readonly<Record<string, string | undefined>>;
 
-/** A style that always has colours, for commander, which removes them itself where needed. */
-export const COLOUR_STYLE: TerminalStyle = picocolors.createColors(true);
-export const NO_STYLE: TerminalStyle = picocolors.createColors(false);
+export const NO_STYLE: TerminalStyle = { bold: String, red: String, green: String, yellow: String };
 
 /**
  * The CLI starts its own ANSI colour codes with this random prefix. On output, they are turned into

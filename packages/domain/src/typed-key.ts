@@ -12,8 +12,7 @@ export function typedKeyOf(bytes: Uint8Array): TypedRecordKey | undefined {
   if (bytes.length === 4) return { type: 'int32', text: String(view().getInt32(0)) };
   if (bytes.length === 8) return { type: 'int64', text: String(view().getBigInt64(0)) };
   if (bytes.length !== 16) return undefined;
-  const hex = Array.from(bytes, (byte) => byte.toString(16).padStart(2, '0')).join('');
-  return { type: 'uuid', text: hex.replace(/(.{8})(.{4})(.{4})(.{4})/, '$1-$2-$3-$4-') };
+  return { type: 'uuid', text: bytes.toHex().replace(/(.{8})(.{4})(.{4})(.{4})/, '$1-$2-$3-$4-') };
 }
 
 /** Guesses that a key is an int32, int64 or UUID from its length. Returns undefined if it is printable text. */

@@ -17,8 +17,7 @@
  */
 import { utf8Length } from '@relevo/base/bytes';
 import { allocateUnsafe } from '@relevo/base/allocation';
-import { uuidFromBytes } from '@relevo/base/ids';
-import { base64UrlDigitValue } from './base64-url.ts';
+import { bytesOfUuid, uuidFromBytes } from '@relevo/base/ids';
 import { checkResponseBytes } from './client-limits.ts';
 import { varintSize } from './sizes.ts';
 import { decodeText } from './text.ts';
@@ -29,7 +28,6 @@ const TWO_32 = 2 ** 32;
 const INT16_MAX = 2 ** 15 - 1;
 const VARINT_BYTES_MAX = 5;
 const UUID_BYTES = 16;
-const UUID_CHARACTERS = 22;
 
 const textEncoder = new TextEncoder();
 
@@ -255,20 +253,8 @@ export class Encoder {
 
   /** Writes an id of 22 characters of URL-safe base64. */
   uuid(text: string): void {
-    if (text.length !== UUID_CHARACTERS) throw notAnId(text);
-    let bits = 0;
-    let held = 0;
-    for (let i = 0; i < UUID_CHARACTERS; i++) {
-      const six = base64UrlDigitValue(text.charCodeAt(i));
-      if (six < 0) throw notAnId(text);
-      held = (held << 6) | six;
-      bits += 6;
-      if (bits >= 8) {
-        bits -= 8;
-        this.#bytes[this.#at++] = held >> bits;
-        held &= (1 << bits) - 1;
-      }
-    }
+    this.#bytes.set(bytesOfUuid(text), this.#at);
+    this.#at += UUID_BYTES;
   }
 
   #count(list: { readonly length: number } | null): void {
@@ -291,9 +277,6 @@ export class Encoder {
     return size;
   }
 }
-
-const notAnId = (text: string): RangeError =>
-  new RangeError(`an id must be 22 characters of URL-safe base64, got "${text}"`);
 
 // --------------------------------------------------------------------------------------------
 // decoder

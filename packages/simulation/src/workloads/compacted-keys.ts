@@ -103,7 +103,7 @@ export class CompactionWorkload {
   /** Text that gzip shortens to a half. */
   #padding(): string {
     const bytes = this.#prng.bytes(this.#prng.integer(0, VALUE_BYTES_MAX / 2));
-    return Array.from(bytes, (byte) => byte.toString(16).padStart(2, '0')).join('');
+    return bytes.toHex();
   }
 
   /** Checks that a new consumer gets the latest value of each key. Returns the log end offset. */

@@ -6,7 +6,7 @@
  * An in-memory heap caches the earliest keys, and is refilled from the store when it is empty. It
  * may hold duplicates and deleted timers, so each key is checked against the store before it fires.
  */
-import { MinHeap } from './min-heap.ts';
+import TinyQueue from 'tinyqueue';
 import type { TaskStateStore } from './store.ts';
 
 export const TIMER_KEY_PREFIX = '@';
@@ -35,7 +35,7 @@ export const nameOfTimerKey = (key: string): string => key.slice(NAME_AT);
 
 export class StateStoreTimers {
   readonly #store: TaskStateStore;
-  readonly #heap = new MinHeap();
+  #heap = new TinyQueue<string>();
   readonly #prefix: string;
   readonly #end: string;
   #horizon: string;
@@ -51,7 +51,7 @@ export class StateStoreTimers {
 
   /** Whether `load` must finish before `next` can find the next timer. */
   get needsLoad(): boolean {
-    return this.#isLoading || (this.#heap.size === 0 && this.#horizon !== this.#end);
+    return this.#isLoading || (this.#heap.length === 0 && this.#horizon !== this.#end);
   }
 
   set(key: string, value: unknown): void {
@@ -59,7 +59,7 @@ export class StateStoreTimers {
     this.#store.set(key, value);
     if (!isNew || key > this.#horizon) return;
     this.#heap.push(key);
-    if (!this.#isLoading && this.#heap.size > 2 * this.#store.local.keysInMemoryMax)
+    if (!this.#isLoading && this.#heap.length > 2 * this.#store.local.keysInMemoryMax)
       this.#lowerHorizon();
   }
 
@@ -87,10 +87,12 @@ export class StateStoreTimers {
     for (const key of await local.keys({ after, before: this.#end }, local.keysInMemoryMax))
       this.#heap.push(key);
     this.#isLoading = false;
-    if (this.#heap.size >= local.keysInMemoryMax) this.#lowerHorizon();
+    if (this.#heap.length >= local.keysInMemoryMax) this.#lowerHorizon();
   }
 
   #lowerHorizon(): void {
-    this.#horizon = this.#heap.truncate(this.#store.local.keysInMemoryMax) ?? this.#prefix;
+    const earliest = this.#heap.data.toSorted().slice(0, this.#store.local.keysInMemoryMax);
+    this.#horizon = earliest.at(-1) ?? this.#prefix;
+    this.#heap = new TinyQueue(earliest);
   }
 }
