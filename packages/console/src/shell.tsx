@@ -6,7 +6,7 @@ import { storedBearerToken } from './api/credentials.ts';
 import { clusterRight, topicRight, useHasRight, type ConsoleLoginSession } from './api/rights.ts';
 import { Overlays } from './components/dialog.tsx';
 import { Icon } from './components/icon.tsx';
-import type { ChildrenProps } from './components/layout.tsx';
+import type { ChildrenProps } from './components/props.ts';
 import { usePath } from './lib/router.ts';
 import { toggleTheme } from './lib/theme.ts';
 import { logOut } from './views/log-out.tsx';

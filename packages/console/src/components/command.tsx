@@ -3,7 +3,7 @@ import { CLUSTER_COMMAND_PATTERN } from '@relevo/base/cluster-commands';
 import { toChildArray, type VNode } from 'preact';
 import { useContext } from 'preact/hooks';
 import { SessionContext } from '../api/rights.ts';
-import type { ChildrenProps } from './layout.tsx';
+import type { ChildrenProps } from './props.ts';
 
 const COMMAND = new RegExp(String.raw`\b${CLUSTER_COMMAND_PATTERN}\b`, 'g');
 

@@ -11,7 +11,7 @@ import { useDoubleSubmitGuard } from '../lib/use-repeat-guard.ts';
 import { escapeHiddenCharacters } from '../lib/visible.ts';
 import { checkOpenedOffer, openedOffer, useOffer } from './dialog-offers.ts';
 import { Field, formFieldsOf, useSubmit, type FormFields } from './fields.tsx';
-import type { ChildrenProps } from './layout.tsx';
+import type { ChildrenProps } from './props.ts';
 import { Notice, withCodeSpans } from './states.tsx';
 
 const TOAST_MS = 6_000;

@@ -6,13 +6,8 @@ import type { ApiQueryState } from '../api/use-query.ts';
 import { formatDuration } from '../lib/format.ts';
 import { escapeHiddenCharacters } from '../lib/visible.ts';
 import { FactsOf } from './facts.tsx';
+import type { ChildrenProps, Tone } from './props.ts';
 import { OutageNotice } from './states.tsx';
-
-export type Tone = 'plain' | 'info' | 'good' | 'warning' | 'bad';
-
-export interface ChildrenProps {
-  readonly children?: ComponentChildren;
-}
 
 interface PageProps extends ChildrenProps {
   readonly title: string;

@@ -12,7 +12,8 @@ import {
   decodeBinaryKeyForDisplay,
 } from '../lib/values.ts';
 import { markInvisibleSpaces } from '../lib/visible.ts';
-import { Badge, type ChildrenProps } from './layout.tsx';
+import { Badge } from './layout.tsx';
+import type { ChildrenProps } from './props.ts';
 
 const SHOWN_BYTES_MAX = 64 * 1024;
 

@@ -8,7 +8,7 @@ import { describeRight, useHasRight } from '../api/rights.ts';
 import { refreshQueries, type ApiQueryState } from '../api/use-query.ts';
 import { formatTime } from '../lib/format.ts';
 import { CommandSnippet, TextWithCliConnection } from './command.tsx';
-import type { ChildrenProps, Tone } from './layout.tsx';
+import type { ChildrenProps, Tone } from './props.ts';
 import { FactsOf, outageOfQuery, QueriesContext } from './facts.tsx';
 
 export function EmptyState({ title, children }: ChildrenProps & { title: string }): VNode {
