@@ -96,6 +96,7 @@ export interface ClientServicesDeps extends NodeDeps, SecurityServices {
   readonly balancing: BalancingService;
   readonly undo: DeletedTopicService;
   readonly backups: BackupService;
+  readonly staleForMs: () => number | undefined;
   readonly settings: LiveNodeSettings;
   readonly brokerSettings: BrokerSettingsService;
   readonly topics: TopicMetadataService;
@@ -626,7 +627,7 @@ function buildHttpDoor({ config, node, env }: Wiring, built: Services) {
     ...built.inspection,
     ...built.schemas.registry,
     backups: node.backups,
-    freshness: node.freshness,
+    staleForMs: node.staleForMs,
     schedules: built.schedules.schedules,
     jobCalls: built.names.jobCalls,
     namedSends: built.names.namedSends,

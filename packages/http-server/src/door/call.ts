@@ -11,7 +11,6 @@ import type {
 import type { MirrorAdmin } from '@relevo/mirrors/create-mirrors';
 import type { MqttServices } from '@relevo/mqtt/services/create-mqtt';
 import type { NodeConfig } from '@relevo/node/config/node-config';
-import type { MetadataFreshness } from '@relevo/node/lifecycle/metadata-freshness';
 import type { SingleJobService } from '@relevo/queues/names/job-calls';
 import type { NamedJobWriter } from '@relevo/queues/names/named-job-writer';
 import type { ScheduleService } from '@relevo/queues/schedules/schedules';
@@ -42,7 +41,6 @@ export interface HttpApiServerDeps
     SecurityServices,
     HttpConsumeServices {
   readonly config: NodeConfig;
-  readonly freshness: Pick<MetadataFreshness, 'staleForMs'>;
   readonly codecs: CompressionCodecs;
   readonly relay: ProduceConsumeProxy;
   readonly produces: Pick<ProduceRequestHandler, 'pool'>;

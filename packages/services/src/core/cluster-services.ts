@@ -59,6 +59,8 @@ export interface ClusterServices {
   readonly topics: TopicMetadataService;
   readonly watches: MetadataWatches;
   readonly logs: LogDirUsageService;
+  /** The age of this node's metadata while it is out of touch. See `MetadataFreshness.staleForMs`. */
+  readonly staleForMs: () => number | undefined;
   readonly component: NodeComponent;
 }
 
@@ -129,6 +131,7 @@ export function createClusterServices(
     topics,
     watches,
     logs: new LogDirUsageService(config['node.id'], deps),
+    staleForMs: () => freshness.staleForMs,
     component,
   };
 }

@@ -70,9 +70,8 @@ export function securityHttpRouteHandlers(
   };
 }
 
-function stalenessOf({
-  freshness: { staleForMs },
-}: HttpApiServerDeps): { ageMs?: number } | undefined {
+function stalenessOf(deps: HttpApiServerDeps): { ageMs?: number } | undefined {
+  const staleForMs = deps.staleForMs();
   if (staleForMs === undefined) return undefined;
   return Number.isFinite(staleForMs) ? { ageMs: Math.round(staleForMs) } : {};
 }
