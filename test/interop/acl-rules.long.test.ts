@@ -135,7 +135,7 @@ test.skipIf(!kafka)(
     await expect.poll(() => hosts(old), { timeout: 30_000 }).toEqual(copied);
 
     await old.ok('backup create');
-    expect(await fresh.ok('backup restore latest --execute')).toMatch(/never match.*"User:ops "/);
+    expect(await fresh.ok('backup restore latest --execute')).toMatch(/"User:ops ".*never match/);
     expect(await hosts(fresh)).toEqual(copied);
 
     const findings = (await fresh.run(['doctor', '--json'])).stdout;
