@@ -150,7 +150,7 @@
         hasJobs && !this.jobs.claimants.areAwaited &&
       wrong: |-
         hasJobs &&
-  caughtBy: { scenario: long-jobs, seed: 21 }
+  caughtBy: { scenario: long-jobs, seed: 2 }
   says: S7
 
 - name: stale-claim-granted

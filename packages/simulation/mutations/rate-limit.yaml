@@ -6,7 +6,7 @@
         new RateLimitPermitBucket(term.leaderEpoch, emptyMs)
       wrong: |-
         new RateLimitPermitBucket(term.leaderEpoch, -Infinity)
-  caughtBy: { scenario: rate-limit, seed: 9 }
+  caughtBy: { scenario: rate-limit, seed: 4 }
   says: S5
 
 - name: rate-permits-never-expire
