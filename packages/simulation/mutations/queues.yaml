@@ -193,7 +193,7 @@
       right: |-
         jobs.cancelled = [...cancelled];
       wrong: ''
-  caughtBy: { scenario: long-jobs, seed: 1 }
+  caughtBy: { scenario: long-jobs, seed: 18 }
   says: S6 delivered-after-cancel
 
 - name: postponed-job-overtaken
