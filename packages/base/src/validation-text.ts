@@ -48,7 +48,7 @@ export function validationTextOf(issue: Issue): string {
       path.length === 0 ? KINDS[expected ?? format ?? ''] : undefined,
   );
   return kinds.length > 0 && kinds.every((kind) => kind !== undefined)
-    ? `must be ${joinAsProseList([...new Set(kinds)], 'or')}`
+    ? `must be ${joinAsProseList([...new Set(kinds)], 'or')}${issue.input === null ? ', not null' : ''}`
     : 'does not have a form that is allowed here';
 }
 
