@@ -70,9 +70,9 @@
   edits:
     - file: services/src/security/create-security.ts
       right: |-
-        const hasNewPasswords = before.credentials !== now.credentials;
+        before.credentials !== now.credentials || before.endedSessions
       wrong: |-
-        const hasNewPasswords = false;
+        before.endedSessions
   caughtBy: { scenario: swarm, profile: security, seed: 1 }
   says: 'A1:'
 
