@@ -16,7 +16,7 @@ type Given = Readonly<Record<string, unknown>>;
 const TLS = /\b(ssl|tls)|(ssl|tls)\b|\b(https|grpcs|mqtts|wss|encrypted)\b/;
 const LOGIN = /\b(sasl|oauth)|sasl\b|\b(scram|m-?tls|auth|authenticated|login)\b/;
 const EITHER = /\bsecured?\b/;
-const NEGATED = /\b(no|non|without)-?(ssl|tls|sasl|auth|login|secure)/g;
+const NEGATED = /\b(no|non|without)-?(ssl|m?-?tls|sasl|o?auth|scram|login|secure|encrypted)/g;
 
 export const exposureErrors = (config: Settings, given: Given): string[] => [
   ...misleadingNames(config, given),

@@ -37,7 +37,7 @@ describe('the name of a listener', () => {
 
   test('is accepted if it promises nothing', () => {
     const names = `PLAINTEXT inside insecure unsecured no_tls NON-SSL nossl withoutTls noAuth
-      unauthenticated accesslog authors grpcserver`;
+      no-mtls noScram non_encrypted no-oauth unauthenticated accesslog authors grpcserver`;
     for (const name of names.split(/\s+/))
       expect(starting({ 'listener.kafka': `${name}://127.0.0.1:1` }), name).not.toThrow();
   });
