@@ -64,7 +64,9 @@ export class ArchiveController implements NodeComponent {
   constructor(deps: ArchiveControllerDeps) {
     const logger = rateLimitedLogger(deps);
     // The other history may have collected uploads that this one uses, and no collection would notice.
-    const history = new FolderHistory({ ...deps, logger }, () => this.#backups.audit.suspect());
+    const history = new FolderHistory({ ...deps, logger }, () =>
+      this.#backups.audit.suspectRival(),
+    );
     this.#deps = {
       ...deps,
       logger,

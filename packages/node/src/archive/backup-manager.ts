@@ -368,7 +368,8 @@ export class BackupManager {
       failingMs >= timeoutPlusConnectLatency(this.#deps, PARTIAL_AFTER_MS);
     try {
       await this.#verifiedArchiveMetadata();
-      await this.#deps.history.checkNotOusted();
+      await this.#deps.history.checkMayAddPoints();
+      this.audit.checkMayAddPoints(allowPartial);
       await this.#publishLast();
       const head = await makeRestorePoint(
         this.#deps,

@@ -16,7 +16,8 @@
  *     disputed  an operator raises the claim, as is also possible if ousted  waiting
  *
  * A stopped original cannot answer. It is protected by the entries that it wrote before it relied on
- * an upload (`record`), and by the addresses in its last tenure.
+ * an upload (`record`), and by the addresses in its last tenure. When it returns, a copy may have
+ * deleted its other uploads, and may not have stopped yet, so its points wait (`checkMayAddPoints`).
  */
 import { archiveUnavailableError } from '@relevo/archive/archive-object-store-client';
 import type { ArchiveObjectStoreClient } from '@relevo/archive/archive-object-store-client';
@@ -74,6 +75,10 @@ export interface FolderView extends Traces {
   /** Why nothing is deleted, and what to do. Empty unless the state is disputed or ousted. */
   readonly dispute: string;
   readonly entries: readonly HistoryEntry[];
+  /** When this tenure first saw an entry of another cluster, while there is one. */
+  readonly metMs: number | undefined;
+  /** Whether that cluster may not know of this one yet, and so may take new objects for garbage. */
+  readonly isExposed: boolean;
 }
 
 export class FolderHistory {
@@ -81,7 +86,7 @@ export class FolderHistory {
   /** The client whose deletions, overwrites and markers pass `check`. No other client makes any. */
   readonly objects: ArchiveObjectStoreClient;
   readonly #deps: DisputeDeps;
-  readonly #onDispute: () => void;
+  readonly #onRival: () => void;
   readonly #looks = new Semaphore(1);
   readonly #writes = new Semaphore(1);
   #own: OwnTenure | undefined;
@@ -90,8 +95,9 @@ export class FolderHistory {
   /** The folder that this process has created. Nobody was there before, so there is no wait. */
   #created = '';
 
-  constructor(deps: ArchiveControllerDeps, onDispute: () => void) {
-    this.#onDispute = onDispute;
+  /** `onRival` is called when another cluster may have deleted objects of this one. */
+  constructor(deps: ArchiveControllerDeps, onRival: () => void) {
+    this.#onRival = onRival;
     this.objects = deps.objects.guardedBy(() => this.check());
     this.#deps = { ...deps, catalog: new RestorePointCatalog(deps.objects) };
     const look = {
@@ -155,14 +161,19 @@ export class FolderHistory {
    */
   async record(): Promise<void> {
     if (!supportsFolderHistory(this.#deps.image())) return;
-    await this.checkNotOusted();
+    const { state, dispute } = await this.#viewWithin(Infinity);
+    if (state === 'ousted') throw archiveUnavailableError(dispute);
     await this.#writeIfDue(this.view?.state === 'disputed');
   }
 
-  /** Rejects if another cluster keeps the folder, and so may delete what this one adds to it. */
-  async checkNotOusted(): Promise<void> {
-    const { state, dispute } = await this.#viewWithin(Infinity);
+  /** Rejects while another cluster may delete the objects of a new point. */
+  async checkMayAddPoints(): Promise<void> {
+    const { state, dispute, isExposed } = await this.#viewWithin(LOOKS_TO_ANSWER * this.#lookMs);
     if (state === 'ousted') throw archiveUnavailableError(dispute);
+    if (isExposed)
+      throw archiveUnavailableError(
+        'another cluster may still be deleting in the folder: try again in a minute',
+      );
   }
 
   /** Overrules all rivals that `view` has seen, and removes their wrong markers. */
@@ -230,12 +241,18 @@ export class FolderHistory {
     else
       verdict = { state: this.#isAnswered(entries, beganMs) ? 'proven' : 'waiting', dispute: '' };
     const tenure = tenures.at(-1)?.id;
-    const view = { ...traces, ...verdict, generation, tenure, beganMs, entries };
+    const other = entries.findLast((entry) => !isOwnEntry(now, entry));
+    const metMs = other && (before?.metMs ?? clock.monotonicMs());
+    const isExposed =
+      verdict.state !== 'proven' &&
+      other?.isDisputed === false &&
+      beganMs < (metMs ?? 0) + LOOKS_TO_ANSWER * this.#lookMs;
+    const view = { ...traces, ...verdict, generation, tenure, beganMs, entries, metMs, isExposed };
     this.#last = view;
-    if (view.dispute !== '' && view.state !== before?.state) {
+    const isNewDispute = view.dispute !== '' && view.state !== before?.state;
+    if (isNewDispute)
       logger.error('the folder in the store has two histories', { why: view.dispute });
-      this.#onDispute();
-    }
+    if (isNewDispute || (before?.isExposed === true && !isExposed)) this.#onRival();
     if (view.state === 'disputed') await this.#answer(view, rival);
     return view;
   }

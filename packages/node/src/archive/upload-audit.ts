@@ -2,6 +2,7 @@
  * When a collection or a restore suspects that objects have left the store, the audit finds the
  * partitions that lack them. It reports these as damage, so that their leaders upload them again.
  */
+import { archiveUnavailableError } from '@relevo/archive/archive-object-store-client';
 import { findMissingUploads } from '@relevo/archive/missing-uploads';
 import { uuid } from '@relevo/base/ids';
 import type { RestorePointChange } from '@relevo/controller/parts/archive';
@@ -19,6 +20,8 @@ export class UploadAudit {
   #damagedPoint: string | undefined;
   /** Whether the point after it may lack them too, because it began before they were replaced. */
   #doubtsNextPoint = false;
+  /** Whether a rival is the cause of the present suspicions, or of the repairs that followed them. */
+  #followsRival = false;
 
   constructor(deps: ArchiveDeps, health: ObjectStoreScrubber) {
     this.#deps = deps;
@@ -32,6 +35,21 @@ export class UploadAudit {
 
   suspect(): void {
     this.#suspicions++;
+  }
+
+  /** A rival has probably deleted something, so points wait until that is known and replaced. */
+  suspectRival(): void {
+    this.#followsRival = true;
+    this.suspect();
+  }
+
+  /** Rejects if a new point might refer to what a rival has deleted. A partial one waits for no leader. */
+  checkMayAddPoints(allowPartial: boolean): void {
+    this.#followsRival &&= this.#suspicions > 0 || (this.#health.isRepairing && !allowPartial);
+    if (this.#followsRival)
+      throw archiveUnavailableError(
+        'uploads that another cluster may have deleted are being checked and replaced: try again',
+      );
   }
 
   /** No collection may run meanwhile, because what it deletes would look lost. */

@@ -107,3 +107,20 @@ test('uploads that the other history has collected are made again during the dis
     await backups.restoreTopic((await backups.create()).id, { topic: 't', as: 'copy' });
     expect(await stage.read('copy')).toEqual(numbers(0, 53));
   }));
+
+test('the first point after a stop needs nothing that a copy is still collecting', () =>
+  staged(SETTINGS, async (stage) => {
+    const { store, world, backups } = stage;
+    await stage.create('t', {});
+    await stage.write('t', 0, 53);
+    const { generation } = await backups.create();
+    const [first] = store.keys('/ranges/');
+    store.objects.set(`${generation}/history/1-99-${'a'.repeat(16)}-0`, new Uint8Array());
+    await stage.restart();
+    // The copy notices the original only at its next look.
+    const late = world.sleep(1500).then(() => store.objects.delete(first));
+    const { id } = await stage.backups.create();
+    expect(await late).toBe(true);
+    await stage.backups.restoreTopic(id, { topic: 't', as: 'copy' });
+    expect(await stage.read('copy')).toEqual(numbers(0, 53));
+  }));
