@@ -25,3 +25,11 @@ test('a lost entry and half of the next one in the last sector are a power cut, 
   expect(gapsOf(entry, lost, entry.subarray(0, 60))).toEqual(['torn']);
   expect(gapsOf(entry, lost, entry.with(60, 0xff))).toEqual(['damaged']);
 });
+
+test('a lost end and half of the next entry in one sector are a power cut, not damage', () => {
+  const whole = Array<Uint8Array>(Math.floor(512 / entry.length)).fill(entry);
+  const written = 512 - whole.length * entry.length;
+  const next = entry.subarray(0, 60);
+  expect(gapsOf(...whole, entry.slice().fill(0, written), next)).toEqual(['torn']);
+  expect(gapsOf(...whole, entry.slice().fill(0, written + 1), next)).toEqual(['damaged']);
+});

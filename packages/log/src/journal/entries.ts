@@ -172,8 +172,13 @@ export function scanJournalEntries(
     const next = nextEntry(file, at + 1, crc32c);
     const to = next ?? file.length;
     const isOne = next !== undefined && uint32At(file, next + LENGTH_BEFORE_AT) === to - at;
-    const isTorn = lacksSector(file, at, to) || (next === undefined && endsWithin(file, at));
     const unchecked = entryAt(file.subarray(0, to), at);
+    // The next entry may be invalid too, and yet have reached the sector that this one lacks.
+    const end = unchecked && int32At(file, unchecked.end) === MAGIC ? unchecked.end : to;
+    const isTorn =
+      lacksSector(file, at, to) ||
+      lacksSector(file, at, end) ||
+      (next === undefined && endsWithin(file, at));
     const log = unchecked && decodeKey(unchecked.key);
     const remains = unchecked && log && { log, entry: unchecked.entry };
     visitor.bad({ isTorn, key: isOne ? uint32At(file, next + LOG_BEFORE_AT) : undefined, remains });
