@@ -430,7 +430,7 @@ describe('queues', () => {
     const deleted = { offset: 3, state: 'deleted', attempts: 0, error: expect.any(String) };
     expect(await api.ok(`${job}&waitMs=20000`)).toEqual({ ...deleted, partition: 0 });
     const list = 'GET /v1/queues/trial/jobs?topic=trials&partition=0&state=deleted&preview=true';
-    expect(await api.ok(list)).toEqual({ jobs: [deleted] });
+    expect(await api.ok(list)).toEqual({ jobs: [{ ...deleted, topic: 'trials', partition: 0 }] });
 
     const mistakes = [
       write(jobId, 'one', 'two'),
