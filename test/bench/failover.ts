@@ -3,7 +3,7 @@
  *
  * Sites of three brokers mirror a topic of 100 partitions, with the mirror's defaults.
  *
- * - `rate`: one source takes turns with two mirrors. The site of one has metadata.version 16, and so asks for no moments.
+ * - `rate`: one source takes turns with two mirrors. The site of one runs 0.5 at metadata.version 16, and so asks for no moments.
  * - `switch`: the time from the last acknowledgement at the old site until a new client has one in every partition at the new site.
  * - `loss`: the source is killed when the next moment is due, so that it loses much. The figure is the age of the oldest lost acknowledgement.
  *
@@ -17,6 +17,7 @@ import { LONG_TIMEOUTS, TestCluster, nowMs } from '../lib/cluster.ts';
 import { chosen, countOf, writeJson } from '../lib/command.ts';
 import { median, printFigures, rounded } from '../lib/figures.ts';
 import { pause, until } from '../lib/wait.ts';
+import { PREVIOUS_COMMIT, earlierVersion } from '../upgrade/earlier-version.ts';
 
 const { values } = parseArgs({
   options: {
@@ -96,7 +97,8 @@ export async function run(): Promise<boolean> {
 }
 
 async function rate([source, target]: Sites, note: Note): Promise<void> {
-  const older = await startSite('older', { 'metadata.version.max': 16 });
+  const release = earlierVersion(PREVIOUS_COMMIT);
+  const older = await startSite('older', { 'metadata.version.max': 16 }, release.cli);
   const sides = Object.entries({ with: target, without: older });
   try {
     for (const [topic, site] of sides) {
@@ -128,6 +130,7 @@ async function rate([source, target]: Sites, note: Note): Promise<void> {
     for (const [topic] of sides) await source.relevo.admin.deleteTopic(topic);
   } finally {
     await older.end();
+    release.remove();
   }
 }
 
@@ -248,14 +251,14 @@ async function untilMoment({ mirrors }: Site, name: string, sinceMs = Date.now()
   await until('a new moment', isReached, WAIT);
 }
 
-async function startSite(name: string, more = {}) {
+async function startSite(name: string, more = {}, cli?: string) {
   const settings = {
     ...LONG_TIMEOUTS,
     'cluster.id': name,
     'deleted.topic.retention.ms': 0,
     ...more,
   };
-  const cluster = await TestCluster.start({ ownSessions: true, settings });
+  const cluster = await TestCluster.start({ ownSessions: true, settings, cli });
   const connect = () => Relevo.connect({ brokers: cluster.bootstrap, logLevel: 'silent' });
   const relevo = await connect();
   return {

@@ -6,7 +6,7 @@ import { spawnSync } from 'node:child_process';
 import { readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { ROOT } from '../lib/paths.ts';
-import { LOWER_LEVEL_COMMIT, PREVIOUS_COMMIT } from '../upgrade/earlier-version.ts';
+import { PREVIOUS_COMMIT } from '../upgrade/earlier-version.ts';
 import type { Provided, Try } from './run-job.ts';
 
 type Provider = (attempt: Try) => Promise<Provided>;
@@ -50,7 +50,6 @@ const PROVIDERS: Readonly<Record<string, Provider>> = {
   engine,
   image: image('RELEVO_IMAGE', 'HEAD'),
   'previous-image': image('PREVIOUS_IMAGE', PREVIOUS_COMMIT),
-  'lower-level-image': image('PREVIOUS_IMAGE', LOWER_LEVEL_COMMIT),
 };
 
 export const NEEDS: readonly string[] = Object.keys(PROVIDERS);

@@ -37,5 +37,5 @@ test.each([
 });
 
 test('new calls are protobuf', () => {
-  expect(CALLS.length, 'add a method to proto/relevo/cluster instead').toBe(44);
+  expect(CALLS.length, 'add a method to proto/relevo/cluster instead').toBe(43);
 });

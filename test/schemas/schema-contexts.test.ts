@@ -63,16 +63,3 @@ test.each(historySeeds(2))('an id has one meaning in each context: seed %i', (se
     seed,
   ),
 );
-
-test('contexts and unchecked schemas wait until all nodes know them', () =>
-  staged({ 'metadata.version.max': '17' }, async (stage) => {
-    const { schemas } = stage.admin;
-    await schemas.alter({ mode: 'IMPORT' });
-    for (const change of [
-      () => schemas.register({ subject: ':.a:x', type: 'JSON', text: '{}' }),
-      () => schemas.register({ subject: 'x', type: 'JSON', text: TEXTS[2], id: 1 }),
-      () => schemas.alter({ subject: ':.a:', mode: 'IMPORT' }),
-      () => stage.create('t', { 'confluent.schema.validation.context.name': '.a' }),
-    ])
-      await expect(change()).rejects.toThrow('metadata.version 18');
-  }));

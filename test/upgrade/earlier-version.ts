@@ -1,6 +1,7 @@
 /** The packages of an earlier commit, which run on the libraries of this workspace. */
 import { execFileSync, spawnSync } from 'node:child_process';
 import {
+  globSync,
   mkdirSync,
   mkdtempSync,
   readFileSync,
@@ -20,8 +21,16 @@ export const PREVIOUS_COMMIT: string = readFileSync(
   'utf8',
 ).trim();
 
-/** Release 0.4. An upgrade from there raises the metadata.version, which closes the way back. */
-export const LOWER_LEVEL_COMMIT = 'c9d8120b9d7c345839a724a47f6d46e2be460a10';
+/** The commit of each release, by its `metadata.version`. */
+export const RELEASES = {
+  0: 'ba7d2a1',
+  5: '8348b10d',
+  11: '245b8e30',
+  15: 'cb5b4500',
+  18: 'c851b99b',
+  20: 'c9d8120b9',
+  22: 'a69868fe0',
+} as const;
 
 const NOT_NEEDED: ReadonlySet<string> = new Set(['README.md', 'console', 'examples', 'simulation']);
 const RELATIVE_IMPORT = /((?:from |import[ (])"\.[^"]*)\.ts"/g;
@@ -68,6 +77,14 @@ export function earlierVersion(commit: string): EarlierVersion {
     cli: join(folder, 'packages/cli/dist/main.js'),
     remove: () => rmSync(outer, { recursive: true }),
   };
+}
+
+/** Like `earlierVersion`, for a program that is to store its state. It hides its version, which brokers would refuse. */
+export function earlierWriter(commit: string): EarlierVersion {
+  const version = earlierVersion(commit);
+  for (const path of globSync(join(version.folder, 'packages/client/dist/**/*.js')))
+    writeFileSync(path, readFileSync(path, 'utf8').replace(' relevo/${VERSION}', ''));
+  return version;
 }
 
 /** Writes `dist/` as tsc would, in a tenth of its time. With tsx, each start of a broker would take seconds. */

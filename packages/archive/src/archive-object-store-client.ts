@@ -111,11 +111,6 @@ export class ArchiveObjectStoreClient {
     if ((await this.find(object.key)) === undefined) await this.put(object);
   }
 
-  async overwrite(object: UnstoredArchiveObject): Promise<void> {
-    await this.#passGuard();
-    await this.put(object);
-  }
-
   /** Stores an object that changes what others mean, such as the marker of an erased topic. */
   async mark(object: UnstoredArchiveObject): Promise<void> {
     await this.#passGuard();

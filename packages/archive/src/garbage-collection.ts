@@ -65,12 +65,6 @@ export interface GarbageCollectionRoots extends ClusterFolderAndGcRound {
   readonly purged: Iterable<string>;
   /** Whether the cluster has this topic. A deleted topic counts while it can still be restored. */
   readonly hasTopic: (topicId: string) => boolean;
-  /**
-   * How a topic's records are erased from an object that also holds other topics. If true, the
-   * object is overwritten. If false, it is replaced by a copy under a new key, which older Relevo
-   * versions cannot find.
-   */
-  readonly erasesInPlace: boolean;
 }
 
 export interface GarbageCollectionDeps {
@@ -273,7 +267,7 @@ class GarbageCollection {
       zeroErasedTopicsInArchiveObject(
         this.#objects,
         key,
-        this.#roots,
+        this.#roots.round,
         ({ topicId, position }: TailBlock) => {
           const isBorrowed = reachable.borrowed.has(
             objectByteRangeCacheKey({ key: originalObjectKeyOfCopy(key), position }),
@@ -343,7 +337,7 @@ class GarbageCollection {
       zeroErasedTopicsInArchiveObject(
         this.#objects,
         key,
-        { ...this.#roots, round },
+        round,
         isErased,
         this.#reachable.tailParts?.get(original),
       ),

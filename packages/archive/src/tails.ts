@@ -88,12 +88,12 @@ export function reusedBackupBlocks(
  * the byte ranges `inUse` (position → length) is zeroed.
  *
  * The result is stored under a new key with the version number `round`, and the original is
- * deleted. `erasesInPlace` keeps the old key instead, for Relevo releases that look only there.
+ * deleted.
  */
 export async function zeroErasedTopicsInArchiveObject(
   objects: ArchiveObjectStoreClient,
   key: string,
-  { round, erasesInPlace }: { readonly round: number; readonly erasesInPlace: boolean },
+  round: number,
   isErased: (block: TailBlock) => boolean,
   inUse: ReadonlyMap<number, number> | undefined,
 ): Promise<void> {
@@ -110,7 +110,6 @@ export async function zeroErasedTopicsInArchiveObject(
     .filter((block) => block.some((byte) => byte !== 0));
   for (const block of erased) block.fill(0);
   if (erased.length === 0) return;
-  if (erasesInPlace) return objects.overwrite({ key, parts: [bytes] });
   await objects.mark({ key: folder + round, parts: [bytes] });
   await objects.delete(key);
 }

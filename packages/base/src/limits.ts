@@ -9,9 +9,8 @@ export const BATCH_BYTES_MAX: number = 32 * 1024 * 1024;
  */
 export const RPC_MESSAGE_BYTES_MAX: number = BATCH_BYTES_MAX + 8 * 1024 * 1024;
 
-/** The size limits of a batch and of an RPC message before metadata.version 6. */
-export const LEGACY_BATCH_BYTES_MAX: number = 8 * 1024 * 1024;
-export const LEGACY_RPC_MESSAGE_BYTES_MAX: number = 16 * 1024 * 1024;
+/** The largest message that a client may be sent unless it names its limit, and that it may send compressed. */
+export const CLIENT_MESSAGE_BYTES_DEFAULT: number = 16 * 1024 * 1024;
 
 /** The size limit for strings that clients store. Older Kafka protocol versions encode their length in an int16. */
 export const STORED_STRING_BYTES_MAX = 32_767;

@@ -45,8 +45,7 @@ function settingsTable({ config }: DescribedTopic, style: TerminalStyle): string
       note === '' ? value : `${value} (no effect)`,
       ...(isDefault ? brokers : []).map((own) => `broker ${own.broker} has ${own.value}`),
     ].join('; '),
-    // Older brokers do not report where a setting's value comes from, so infer it from `isDefault`.
-    source: source === '' ? (isDefault ? 'default' : 'topic') : source,
+    source,
   }));
   const from = (...sources: readonly string[]): typeof settings =>
     settings.filter(({ source }) => sources.includes(source));

@@ -12,8 +12,6 @@ const idle = () => Promise.resolve(listMovesResponse({ balancerMode: 'suggest' }
 test.each([
   ['list', new RelevoError('TIMED_OUT', 'too late'), ['the moves are not known: too late']],
   ['plan', new RpcError('PERMISSION_DENIED', 'no'), ["the balancer's suggestion is not known: no"]],
-  ['list', new RelevoError('UNSUPPORTED_VERSION', 'old cluster'), []],
-  ['list', new RpcError('UNIMPLEMENTED', 'old broker'), []],
 ])('%s fails with %s', async (call, error, lines) => {
   const fail = () => Promise.reject(error);
   const activity = await fetchMoveActivity({ list: call === 'list' ? fail : idle, plan: fail });

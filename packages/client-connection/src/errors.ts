@@ -120,9 +120,19 @@ export function toRelevoError(what: string, error: unknown, outcomeUnknown = fal
       outcomeUnknown,
     });
   }
+  if (error.code === undefined && error.status === 'UNIMPLEMENTED')
+    return olderBrokerError(what, error);
   const code = error.code ?? (error.status === 'UNAVAILABLE' ? 'NO_BROKER' : codeOfStatus(error));
   return new RelevoError(code, `${what}: ${error.message}`, { cause: error, outcomeUnknown });
 }
+
+/** The error for a broker that lacks a call, or a part of one. */
+export const olderBrokerError = (what: string, cause?: RpcError): RelevoError =>
+  new RelevoError(
+    'UNSUPPORTED_VERSION',
+    `${what}: the server cannot do that${cause ? ` (${cause.message})` : ''}. This client needs brokers of Relevo 0.5 or later, and of its own version for new features`,
+    { cause },
+  );
 
 const codeOfStatus = (error: RpcError): RelevoErrorCode =>
   error.status === 'DEADLINE_EXCEEDED' ? 'TIMED_OUT' : 'UNKNOWN_SERVER_ERROR';

@@ -38,6 +38,10 @@ export class AdminRpcCaller {
     this.#deps = deps;
   }
 
+  get ports(): Deps['ports'] {
+    return this.#deps.ports;
+  }
+
   /** Sends a call to any broker, without waiting for an active controller. */
   readonly anywhere: GroupsAdminRpcCall = (
     method,
@@ -123,13 +127,6 @@ export class AdminRpcCaller {
       throw toRelevoError(what, error, retriedBlindly && !isDefinite(error));
     }
   }
-}
-
-export function throwIfBrokerTooOld(error: unknown, ability = 'move replicas'): never {
-  const cause = error instanceof RelevoError ? error.cause : undefined;
-  if (!(cause instanceof RpcError) || cause.status !== 'UNIMPLEMENTED') throw error;
-  const message = `a broker runs a version that cannot ${ability}: upgrade all nodes first`;
-  throw new RelevoError('UNSUPPORTED_VERSION', message, { cause });
 }
 
 /** Whether the call failed with a non-retriable error code from a broker, rather than with a network error. */

@@ -17,7 +17,7 @@ import { RelevoError, brokerError } from '@relevo/client-connection/errors';
 import type { ClientMetadataManager } from '@relevo/client-connection/client-metadata-manager';
 import { checkedArray } from '@relevo/client-connection/options';
 import { withTimeoutAndSignal, deferred } from '@relevo/client-connection/waiting';
-import { AdminRpcCaller, ADMIN_CALL_TIMEOUT_MS, throwIfBrokerTooOld } from './admin-rpc-caller.ts';
+import { AdminRpcCaller, ADMIN_CALL_TIMEOUT_MS } from './admin-rpc-caller.ts';
 import {
   checkBrokerId,
   checkAdminCallOptions,
@@ -88,7 +88,6 @@ import { describeLogDirs } from './log-dirs.ts';
 import type { LogDir } from './log-dirs.ts';
 import { MirrorsAdmin } from './mirrors-admin.ts';
 import { MovesAdmin } from './moves-admin.ts';
-import type { ControllerCalls } from './moves-admin.ts';
 import {
   EARLIEST_TIMESTAMP,
   LATEST_TIMESTAMP,
@@ -160,21 +159,14 @@ export class Admin {
       listOffsets: (at) => this.listOffsets(at),
       describeTopic: (...args) => this.describeTopic(...args),
     });
-    const callsTo = (ability: string): ControllerCalls => ({
-      ports: deps.ports,
-      call: (...args) =>
-        this.#calls.call(...args).catch((error: unknown) => throwIfBrokerTooOld(error, ability)),
-      read: (...args) =>
-        this.#calls.read(...args).catch((error: unknown) => throwIfBrokerTooOld(error, ability)),
-    });
     this.backups = new BackupsAdmin(this.#calls, deps.ports);
-    this.brokers = new BrokersAdmin(callsTo('move replicas'));
+    this.brokers = new BrokersAdmin(this.#calls);
     this.mirrors = new MirrorsAdmin(this.#calls, deps);
-    this.moves = new MovesAdmin(callsTo('move replicas'));
-    this.mqtt = new MqttAdmin(callsTo('serve MQTT'));
-    this.schedules = new SchedulesAdmin(callsTo('run schedules'));
+    this.moves = new MovesAdmin(this.#calls);
+    this.mqtt = new MqttAdmin(this.#calls);
+    this.schedules = new SchedulesAdmin(this.#calls);
     this.schemas = new SchemasAdmin(this.#calls);
-    this.security = new SecurityAdmin(callsTo('keep users and rights'), {
+    this.security = new SecurityAdmin(this.#calls, {
       ...deps,
       listOffsets: (at) => this.listOffsets(at),
       describeTopic: (...args) => this.describeTopic(...args),
@@ -296,9 +288,12 @@ export class Admin {
   /** The deleted topics that can be restored, oldest first. */
   async listDeletedTopics(options: AdminCallOptions = {}): Promise<readonly DeletedTopic[]> {
     checkAdminCallOptions('call of listDeletedTopics', options);
-    const { topics } = await this.#calls
-      .read(AdminService.listDeletedTopics, {}, 'listing deleted topics', options)
-      .catch(explainNoUndo);
+    const { topics } = await this.#calls.read(
+      AdminService.listDeletedTopics,
+      {},
+      'listing deleted topics',
+      options,
+    );
     return topics;
   }
 
@@ -316,9 +311,12 @@ export class Admin {
     const [only, other] = kept.filter((each) => each.topic === topic);
     const topicId = chosen ?? (only && !other ? only.topicId : '');
     const what = `restoring topic "${topic}"`;
-    const restored = await this.#calls
-      .call(AdminService.restoreTopic, { topic, topicId, newName }, what, call)
-      .catch(explainNoUndo);
+    const restored = await this.#calls.call(
+      AdminService.restoreTopic,
+      { topic, topicId, newName },
+      what,
+      call,
+    );
     const { view } = this.#deps.metadata;
     return this.#untilInMetadata(
       call,
@@ -333,9 +331,13 @@ export class Admin {
     checkTopicDeletionOptions('call of purgeTopic', options, { topicId: true });
     const request = { topic, topicId: options.topicId ?? '' };
     const what = `purging topic "${topic}"`;
-    await this.#calls
-      .change(AdminService.purgeTopic, request, what, options, 'UNKNOWN_TOPIC_OR_PARTITION')
-      .catch(explainNoUndo);
+    await this.#calls.change(
+      AdminService.purgeTopic,
+      request,
+      what,
+      options,
+      'UNKNOWN_TOPIC_OR_PARTITION',
+    );
   }
 
   /** Increases the number of partitions to `total`. It cannot be reduced later. */
@@ -665,8 +667,6 @@ export class Admin {
     return withTimeoutAndSignal(wait, options).finally(stop);
   }
 }
-
-const explainNoUndo = (error: unknown): never => throwIfBrokerTooOld(error, 'restore topics');
 
 const isGone = (view: TopicView | undefined, deletedId: string | undefined): boolean =>
   view === undefined || (deletedId !== undefined && view.topicId !== deletedId);

@@ -7,7 +7,6 @@ import type * as wire from '@relevo/rpc/gen/client/backups';
 import type { ClientPorts } from '@relevo/client-connection/client-ports';
 import { checkFunction, checkedBoolean, checkedString } from '@relevo/client-connection/options';
 import { pollUntilDone } from '@relevo/client-connection/waiting';
-import { throwIfBrokerTooOld } from './admin-rpc-caller.ts';
 import type { AdminRpcCaller } from './admin-rpc-caller.ts';
 import { checkAdminCallOptions, checkTopicNameIsString } from './admin-options.ts';
 import type { AdminCallOptions } from './admin-options.ts';
@@ -122,9 +121,7 @@ export class BackupsAdmin {
   /** Returns the latest restore point, current errors and each topic's size. `store` is empty if none is set up. */
   async status(options: AdminCallOptions = {}): Promise<ArchiveStatus> {
     checkAdminCallOptions('call of backups.status', options);
-    return this.#calls
-      .read(methods.describeArchive, {}, 'describing the archive', options)
-      .catch(explainNoBackups);
+    return this.#calls.read(methods.describeArchive, {}, 'describing the archive', options);
   }
 
   /** Lists the restore points of all clusters that use the object store, oldest first. */
@@ -304,7 +301,7 @@ export class BackupsAdmin {
 
   readonly #call: GroupsAdminRpcCall = (method, request, what, options) => {
     const within = { ...options, timeoutMs: options.timeoutMs ?? WORK_MS };
-    return this.#calls.call(method, request, what, within, WORK_MS).catch(explainNoBackups);
+    return this.#calls.call(method, request, what, within, WORK_MS);
   };
 
   async #untilLoaded(
@@ -325,8 +322,6 @@ export class BackupsAdmin {
     });
   }
 }
-
-const explainNoBackups = (error: unknown): never => throwIfBrokerTooOld(error, 'make backups');
 
 function checkRestore(
   method: string,

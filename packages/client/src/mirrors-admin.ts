@@ -21,7 +21,7 @@ import {
   pollUntilDone,
   sleepUnlessAborted,
 } from '@relevo/client-connection/waiting';
-import { ADMIN_CALL_TIMEOUT_MS, throwIfBrokerTooOld } from './admin-rpc-caller.ts';
+import { ADMIN_CALL_TIMEOUT_MS } from './admin-rpc-caller.ts';
 import type { AdminRpcCaller } from './admin-rpc-caller.ts';
 import { checkAdminCallOptions } from './admin-options.ts';
 import type { AdminCallOptions } from './admin-options.ts';
@@ -190,11 +190,9 @@ export class MirrorsAdmin {
     };
     const { address } = await metadata.anyBroker
       .attempt(methods.describeMirrors, { name, asksSource: false }, probe)
-      .catch((thrown: unknown) =>
-        explainNoMirrors(
-          toRelevoError(what, thrown instanceof AnyBrokerCallFailure ? thrown.error : thrown),
-        ),
-      );
+      .catch((thrown: unknown) => {
+        throw toRelevoError(what, thrown instanceof AnyBrokerCallFailure ? thrown.error : thrown);
+      });
     const end = deferred<RpcError | undefined>();
     const onSilence = (): void =>
       end.resolve(new RpcError('DEADLINE_EXCEEDED', `${address} no longer answers`));
@@ -321,14 +319,12 @@ export class MirrorsAdmin {
       force: false,
       asCopied: false,
     });
-    return this.#calls
-      .read(
-        methods.previewFailOverMirror,
-        request,
-        `previewing the failover of mirror "${name}"`,
-        options,
-      )
-      .catch((error: unknown) => throwIfBrokerTooOld(error, 'preview a failover'));
+    return this.#calls.read(
+      methods.previewFailOverMirror,
+      request,
+      `previewing the failover of mirror "${name}"`,
+      options,
+    );
   }
 
   /** Deletes the local copies of mirrored topics, and copies them again from the source. Returns their names. */
@@ -352,9 +348,13 @@ export class MirrorsAdmin {
     const within = { ...rest, timeoutMs };
     // Get the topic names now. If the deletion's response is lost, a retry finds the mirror gone.
     const known = request.deleteTopics ? (await this.status(name, within)).topics : [];
-    const answer = await this.#calls
-      .change(methods.deleteMirror, request, what, within, 'MIRROR_NOT_FOUND')
-      .catch(explainNoMirrors);
+    const answer = await this.#calls.change(
+      methods.deleteMirror,
+      request,
+      what,
+      within,
+      'MIRROR_NOT_FOUND',
+    );
     const copies = known.filter(({ state }) => state !== 'promoted' && state !== 'deleted');
     return answer?.topics ?? copies.map((topic) => topic.name);
   }
@@ -370,7 +370,7 @@ export class MirrorsAdmin {
       options,
       () => this.#calls.call(method, request, what, within, WORK_MS),
       (answer) => ('blockers' in answer ? answer.blockers : []),
-    ).catch(explainNoMirrors);
+    );
   }
 
   /** Repeats a call while it reports transient problems. Every mirror call is safe to repeat. */
@@ -406,7 +406,7 @@ export class MirrorsAdmin {
     options: AdminCallOptions,
   ): Promise<readonly wire.MirrorStatus[]> {
     const answer = this.#calls.read(methods.describeMirrors, request, what, options);
-    return (await answer.catch(explainNoMirrors)).mirrors;
+    return (await answer).mirrors;
   }
 
   /** Waits until the topics being promoted are writable. Returns `plan`, plus the warnings that arose meanwhile. */
@@ -456,8 +456,6 @@ function withNotes(
   const notes = topics.flatMap(({ handover }) => handover?.notes ?? []);
   return { ...plan, warnings: [...new Set([...plan.warnings, ...notes])] };
 }
-
-const explainNoMirrors = (error: unknown): never => throwIfBrokerTooOld(error, 'mirror topics');
 
 function requestOf<Fields extends object>(
   method: string,

@@ -13,7 +13,7 @@ import {
   checkedString,
   checkedInteger,
 } from '@relevo/client-connection/options';
-import { ADMIN_CALL_TIMEOUT_MS, AdminRpcCaller, throwIfBrokerTooOld } from './admin-rpc-caller.ts';
+import { ADMIN_CALL_TIMEOUT_MS, AdminRpcCaller } from './admin-rpc-caller.ts';
 import { checkAdminCallOptions } from './admin-options.ts';
 import type { AdminCallOptions } from './admin-options.ts';
 import { stringHeaders } from './headers.ts';
@@ -87,9 +87,12 @@ export async function declareSchedule<Key, Value>(
     value: bytesOf(record.value),
     headers: record.headers.map(([key, value]) => ({ key, value: bytesOf(value) })),
   };
-  const declared = await new AdminRpcCaller(deps)
-    .call(SchedulesService.declareSchedule, request, what, call)
-    .catch((error: unknown) => throwIfBrokerTooOld(error, 'run schedules'));
+  const declared = await new AdminRpcCaller(deps).call(
+    SchedulesService.declareSchedule,
+    request,
+    what,
+    call,
+  );
   const warning = scheduleTimingWarning(options);
   if (warning !== undefined)
     deps.ports.logger.warn(warning, { topic: record.topic, schedule: name });

@@ -18,17 +18,15 @@ import {
   electionRulesOf,
 } from './leaders/elections.ts';
 import { featureLevelUpgradeRecords } from './cluster/feature-commands.ts';
-import {
-  METADATA_VERSION,
-  REPLICA_MOVES_FEATURE_LEVEL,
-  TOPIC_UNDELETE_FEATURE_LEVEL,
-} from './cluster/features.ts';
+import { METADATA_VERSION, OLDEST_RUNNING_LEVEL } from './cluster/features.ts';
 import { hasNeverHadLeader } from './image.ts';
 import type { ClusterImage, PartitionImage } from './image.ts';
 import type { PartitionChangeRecord } from './parts/partitions.ts';
 import type { MetadataRecord } from './records.ts';
 import { collectPartitionIsrChanges } from './sweep.ts';
 import type { PausableControllerPartitionPass } from './sweep.ts';
+
+const OLDEST_RUNNING_LEVELS = new Map([[METADATA_VERSION, OLDEST_RUNNING_LEVEL]]);
 
 export function* decideControllerActivation(
   image: ClusterImage,
@@ -47,15 +45,16 @@ export function* decideControllerActivation(
   }
   // Set the feature levels at once, without first asking all nodes which levels they support. A new
   // cluster has no older nodes to ask. After --force-new-cluster, the leader epoch records below
-  // cannot be written without the feature level.
-  const startsAnew = image.clusterId === undefined || command.mayLackEpochs === true;
-  if (startsAnew) records.push(...featureLevelUpgradeRecords(image, command.features ?? new Map()));
-  const firstLevel =
-    image.clusterId === undefined ? (command.features?.get(METADATA_VERSION) ?? 0) : 0;
-  if (firstLevel >= REPLICA_MOVES_FEATURE_LEVEL) {
-    records.push({ kind: 'balancerChange', ...image.balancer, isAutoByDefault: true });
-  }
-  if (firstLevel >= TOPIC_UNDELETE_FEATURE_LEVEL) records.push({ kind: 'undoDefault', isOn: true });
+  // cannot be written without the feature level. Any other cluster gets the oldest level that runs.
+  const isNew = image.clusterId === undefined;
+  const levels = isNew || command.mayLackEpochs === true ? command.features : undefined;
+  records.push(...featureLevelUpgradeRecords(image, levels ?? OLDEST_RUNNING_LEVELS));
+  // A cluster that an older version has created keeps that version's defaults.
+  if (isNew)
+    records.push(
+      { kind: 'balancerChange', ...image.balancer, isAutoByDefault: true },
+      { kind: 'undoDefault', isOn: true },
+    );
   const conditions = brokerLeaderEligibilityLookupOf(image);
   if (command.mayLackEpochs !== true) {
     yield* collectPartitionIsrChanges(

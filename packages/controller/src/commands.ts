@@ -30,7 +30,6 @@ import type { BrokerSettingsState } from './parts/broker-settings.ts';
 import type { BrokerDegradationDetails, AdvertisedListener } from './parts/brokers.ts';
 import type { SchemasState } from './parts/schemas.ts';
 import type { SecurityChange } from './parts/security.ts';
-import type { ClusterLastRunRecord } from './parts/expiry.ts';
 import type { MetadataRecord } from './records.ts';
 import type { SchemaChange, SchemaChangeAnswer } from './schemas/schema-commands.ts';
 import type { TopicSettings } from './settings/topic-config.ts';
@@ -101,8 +100,6 @@ export interface RecordClusterRunningCommand {
   readonly kind: 'noteRun';
   readonly wallMs: number;
   readonly pauseMs: number;
-  /** What this node has noted in memory. It counts while the metadata has no record. */
-  readonly unrecorded: ClusterLastRunRecord | undefined;
 }
 
 export interface RegisterBroker {

@@ -3,7 +3,6 @@ import { reasonsNotToStopBroker } from '#compiled/balancer/can-stop';
 import { checkDecommission } from '#compiled/balancer/decommission';
 import { MoveQueue } from '#compiled/balancer/move-queue';
 import { REBALANCE_TRIGGER_TOLERANCES } from '#compiled/balancer/plan';
-import { METADATA_VERSION } from '#compiled/cluster/features';
 import { imageHash } from '#compiled/metadata/image-hash';
 import { imageFromRecords, imageToRecords } from '#compiled/metadata/snapshot';
 import { describe, expect, test } from 'vitest';
@@ -209,8 +208,6 @@ test('a decommissioned broker gets no replicas, and after its removal only joins
   const retire = { kind: 'retireBroker', brokerId: id(4) } as const;
   const expectInSnapshots = ({ image } = cluster): void =>
     expect(imageHash(imageFromRecords(imageToRecords(image), image))).toBe(imageHash(image));
-  expect(cluster.refusal(decommission)).toBe('UNSUPPORTED_VERSION');
-  cluster.apply([{ kind: 'featureLevel', name: METADATA_VERSION, level: 8 }]);
   cluster.create('old', { assignment: [ids(4)] });
   cluster.run(decommission);
   cluster.run({ kind: 'alterBalancer', change: { rebalance: 'requested', lost: ids(2) } });

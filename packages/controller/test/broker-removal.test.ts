@@ -43,9 +43,3 @@ test('it is refused, with the reason, while the broker runs, starts, or has repl
   cluster.run(removal(4));
   expect(() => cluster.run(removal(4))).toThrow('4 is not registered (registered: 1, 2, 3)');
 });
-
-test('it is refused while older nodes would not understand it', () => {
-  const cluster = new Cluster().start(1, 2);
-  cluster.fence(2);
-  expect(cluster.refusal(removal(2))).toBe('UNSUPPORTED_VERSION');
-});

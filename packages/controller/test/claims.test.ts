@@ -1,5 +1,4 @@
 import { decideAdminChangeClaim, lockKeysOf } from '#compiled/cluster/claims';
-import { ADMIN_CHANGE_ORDERING_FEATURE_LEVEL, METADATA_VERSION } from '#compiled/cluster/features';
 import { EMPTY_IMAGE } from '#compiled/image';
 import { ADMIN_CLAIMS_KEPT_MAX } from '#compiled/parts/claims';
 import { replayMetadataRecords } from '#compiled/replay';
@@ -10,17 +9,13 @@ function conflictOf(
   subject: string,
   { digest = 2, after = 0 } = {},
 ): number {
-  const empty = {
-    ...EMPTY_IMAGE,
-    features: new Map([[METADATA_VERSION, ADMIN_CHANGE_ORDERING_FEATURE_LEVEL]]),
-  };
   const records = claimed.map((one, at) => ({
     kind: 'changeClaim' as const,
     sequence: at + 1,
     subject: one,
     digest: 1,
   }));
-  const { image } = replayMetadataRecords(empty, records, empty);
+  const { image } = replayMetadataRecords(EMPTY_IMAGE, records, EMPTY_IMAGE);
   return decideAdminChangeClaim(image, { kind: 'claimChange', subjects: [subject], digest, after })
     .response.conflict;
 }

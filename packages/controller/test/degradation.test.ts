@@ -1,6 +1,5 @@
 import { expect, test } from 'vitest';
 import { DEGRADED_BY_OPERATOR } from '#compiled/brokers/degradation';
-import { SLOW_BROKER_DEMOTION_FEATURE_LEVEL, METADATA_VERSION } from '#compiled/cluster/features';
 import { imageHash } from '#compiled/metadata/image-hash';
 import type { BrokerDegradationDetails } from '#compiled/parts/brokers';
 import { BrokerDegradationDecider } from '#compiled/brokers/broker-degradation-decider';
@@ -25,10 +24,6 @@ const degrade = (broker: number, degradation: BrokerDegradationDetails | undefin
 
 function start(): Cluster {
   const cluster = new Cluster().start(1, 2, 3);
-  expect(cluster.refusal(degrade(1, DEGRADED_BY_OPERATOR))).toBe('UNSUPPORTED_VERSION');
-  cluster.apply([
-    { kind: 'featureLevel', name: METADATA_VERSION, level: SLOW_BROKER_DEMOTION_FEATURE_LEVEL },
-  ]);
   cluster.create('orders', { assignment: [ids(1, 2, 3)] });
   return cluster;
 }

@@ -1,9 +1,4 @@
 import type { AlterGroupConfig } from '#compiled/commands';
-import {
-  METADATA_VERSION,
-  USER_OWNERSHIP_FEATURE_LEVEL,
-  SHARE_GROUPS_LEVEL,
-} from '#compiled/cluster/features';
 import { GROUPS_WITH_SETTINGS_MAX } from '#compiled/settings/group-commands';
 import {
   SHARE_GROUP_SETTING_DEFAULTS,
@@ -14,12 +9,6 @@ import { imageHash } from '#compiled/metadata/image-hash';
 import { imageFromRecords, imageToRecords } from '#compiled/metadata/snapshot';
 import { expect, test } from 'vitest';
 import { Cluster } from './cluster.ts';
-
-function upgraded(): Cluster {
-  const cluster = new Cluster();
-  cluster.apply([{ kind: 'featureLevel', name: METADATA_VERSION, level: SHARE_GROUPS_LEVEL }]);
-  return cluster;
-}
 
 const change = (
   set: Record<string, string>,
@@ -34,7 +23,7 @@ const change = (
 });
 
 test('settings of a group override the defaults of the broker, survive a snapshot, and can be reset', () => {
-  const cluster = upgraded();
+  const cluster = new Cluster();
   const defaults = { ...SHARE_GROUP_SETTING_DEFAULTS, deliveryCountLimit: 9 };
   const set = { 'share.auto.offset.reset': 'by_duration:P1DT1M0.5S', 'share.paused': ' TRUE' };
   cluster.run(change(set));
@@ -54,15 +43,10 @@ test('settings of a group override the defaults of the broker, survive a snapsho
   expect([cluster.image.groupSettings.size, image.groupSettings.size]).toEqual([0, 1]);
 });
 
-test('who sets the dead-letter topic is stored once all nodes know of it, and goes with the topic', () => {
+test('who sets the dead-letter topic is stored , and goes with the topic', () => {
   const name = 'errors.deadletterqueue.topic.name';
   const owner = { user: 'anna', roles: ['ops'], isAdmin: false, host: '::1' };
-  const cluster = upgraded();
-  cluster.run(change({ [name]: 'dead' }, { owner }));
-  expect(cluster.image.deadLetterOwners.size).toBe(0);
-  cluster.apply([
-    { kind: 'featureLevel', name: METADATA_VERSION, level: USER_OWNERSHIP_FEATURE_LEVEL },
-  ]);
+  const cluster = new Cluster();
   cluster.run(change({ [name]: 'dead' }, { owner }));
   cluster.run(change({ 'share.paused': 'true' }, { owner: { ...owner, user: 'ben' } }));
   const { image } = cluster;
@@ -74,7 +58,7 @@ test('who sets the dead-letter topic is stored once all nodes know of it, and go
 });
 
 test('the defaults of an application do not replace what an operator has set', () => {
-  const cluster = upgraded();
+  const cluster = new Cluster();
   cluster.run(change({ 'share.delivery.count.limit': '2' }));
   cluster.run(
     change({ 'share.delivery.count.limit': '7', 'share.ordering': 'key' }, { onlyIfUnset: true }),
@@ -94,13 +78,12 @@ test.each([
   ['errors.deadletterqueue.topic.name', '__consumer_offsets', 'does not start with'],
   ['errors.deadletterqueue.topic.name', 'a\nb', 'a topic name'],
 ])('%s=%j is refused', (name, value, message) => {
-  expect(() => upgraded().run(change({ [name]: value }))).toThrow(message);
+  expect(() => new Cluster().run(change({ [name]: value }))).toThrow(message);
 });
 
-test('settings need the feature level, a valid group id, and room', () => {
+test('settings need a valid group id, and room', () => {
   const paused = { 'share.paused': 'true' };
-  expect(new Cluster().refusal(change(paused))).toBe('UNSUPPORTED_VERSION');
-  const cluster = upgraded();
+  const cluster = new Cluster();
   for (const group of ['', 'a\u0000', 'x'.repeat(1025)]) {
     expect(cluster.refusal(change(paused, { group }))).toBe('INVALID_GROUP_ID');
   }

@@ -9,7 +9,6 @@ import { Cluster, DEFAULTS, ids } from './cluster.ts';
 
 function brokers(racks = ['', '', '', '', '', ''], defaults = DEFAULTS): Cluster {
   const cluster = new Cluster(defaults);
-  cluster.apply([{ kind: 'featureLevel', name: 'metadata.version', level: 8 }]);
   racks.forEach((rack, at) => {
     cluster.register(at + 1, { rack });
     cluster.unfence(at + 1);
@@ -89,6 +88,7 @@ describe('a move', () => {
     cluster.propose('t', [1, 2, 3, 4]);
     expect(cluster.show('t')).toBe('3 4 1* 2 e0 v3');
     cluster.unfence(3);
+    cluster.propose('t', [1, 2, 3, 4]);
     expect(cluster.show('t')).toBe('3* 4 e1 v4');
   });
 
@@ -234,6 +234,7 @@ describe('a cancel', () => {
     cluster.run({ kind: 'electPreferred', topic: 't', partitions: [] });
     expect(cluster.partition('t').leader).toBe(4);
     expect(cluster.move('t', [])).toBe('NONE');
+    cluster.propose('t', [1, 2, 3, 4]);
     expect(cluster.show('t')).toMatch(/^1\* 2 3 e/);
     expect(cluster.move('t', [])).toBe('NO_REASSIGNMENT_IN_PROGRESS');
   });
@@ -270,16 +271,13 @@ describe('placed by hand', () => {
   const marks = (cluster: Cluster, name: string): boolean[] =>
     cluster.topic(name).partitions.map(({ placedByHand }) => placedByHand === true);
 
-  test('are partitions with a given assignment, once the cluster can store that', () => {
+  test('are partitions with a given assignment', () => {
     const cluster = brokers(undefined, { ...DEFAULTS, firstElectionsPerEntry: 1 });
     cluster.create('t', { assignment: [ids(1), ids(2)] });
     cluster.run({ kind: 'createPartitions', topic: 't', partitions: 3, seed: 0 });
     const assignment = [ids(3)];
     cluster.run({ kind: 'createPartitions', topic: 't', partitions: 4, seed: 0, assignment });
     expect(marks(cluster, 't')).toEqual([true, true, false, true]);
-    const old = new Cluster().start(1);
-    old.create('t', { assignment: [ids(1)] });
-    expect(marks(old, 't')).toEqual([false]);
   });
 
   test("are those that a user's move has reached, but not a cancelled one or the balancer's", () => {
@@ -327,11 +325,10 @@ describe('bad input changes nothing', () => {
     expect(cluster.show('t')).toBe('(2) 1* e0 v1');
   });
 
-  test('a negative limit, or a cluster that cannot move replicas yet', () => {
+  test('a negative limit', () => {
     const command: AlterReassignments = { kind: 'alterMoves', partitions: [] };
     const limit = { id: 'a', bytesPerSecond: -1 };
     expect(brokers().refusal({ ...command, limit })).toBe('INVALID_REQUEST');
-    expect(new Cluster().refusal(command)).toBe('UNSUPPORTED_VERSION');
   });
 });
 
@@ -416,19 +413,13 @@ describe('another replication factor', () => {
 });
 
 describe('a live leader hands over before it is removed', () => {
-  function upgraded(replicas: number[]): Cluster {
-    const cluster = on(replicas);
-    cluster.apply([{ kind: 'featureLevel', name: 'metadata.version', level: 12 }]);
-    return cluster;
-  }
-
   test.for([
     ['proposes', (cluster) => cluster.propose('t', [1, 2, 3])],
     ['is fenced', (cluster) => cluster.fence(1)],
   ] satisfies [string, (cluster: Cluster) => unknown][])(
     'a target that is in sync waits until it %s',
     ([, event]) => {
-      const cluster = upgraded([1, 2, 3]);
+      const cluster = on([1, 2, 3]);
       cluster.move('t', [2, 3]);
       expect(cluster.show('t')).toBe('2 3 1* e0 v1');
       event(cluster);
@@ -437,7 +428,7 @@ describe('a live leader hands over before it is removed', () => {
   );
 
   test('a cancel waits for it, but not for an old replica that is down', () => {
-    const cluster = upgraded([1, 2, 3]);
+    const cluster = on([1, 2, 3]);
     cluster.move('t', [4, 5, 3]);
     cluster.propose('t', [1, 2, 3, 4]);
     cluster.fence(1);

@@ -12,9 +12,8 @@ const MIN = 'min.insync.racks';
 const PREFERRED = 'leader.preferred.racks';
 
 /** Brokers 1 and 2 are in rack a, 3 and 4 in b, 5 and 6 in c, and 7 has none. */
-function on(replicas: number[], name = MIN, value = '2', level = 14): Cluster {
+function on(replicas: number[], name = MIN, value = '2'): Cluster {
   const cluster = new Cluster();
-  cluster.apply([{ kind: 'featureLevel', name: 'metadata.version', level }]);
   ['a', 'a', 'b', 'b', 'c', 'c', ''].forEach((rack, at) => {
     cluster.register(at + 1, { rack });
     cluster.unfence(at + 1);
@@ -48,7 +47,6 @@ describe('min.insync.racks', () => {
 
   test('what could never acknowledge is refused', () => {
     expect(() => on([1, 7])).toThrow('1 rack (broker 1 in a, broker 7 without broker.rack)');
-    expect(() => on([1, 3], MIN, '2', 13)).toThrow('needs metadata.version 14');
     const cluster = on([1, 2, 3]);
     expect(() => alter(cluster, MIN, '3')).toThrow('t-0 would refuse all writes');
     expect(() => alter(cluster, MIN, '4')).toThrow('the racks are a, b, c');
@@ -154,7 +152,6 @@ describe('leader.preferred.racks', () => {
       .grow(6, (at) => 'aabbcc'.charAt(at))
       .create(Array<number>(12).fill(1), () => [0, 2]);
     const request = {
-      image: { ...cluster.image, features: new Map([['metadata.version', 14]]) },
       topicDefaults: { ...TOPIC_DEFAULTS, leaderPreferredRacks: 'a' },
     };
     cluster.balance(request);

@@ -1,16 +1,10 @@
-import { METADATA_VERSION, REPLICA_MOVES_FEATURE_LEVEL } from '#compiled/cluster/features';
 import { targetReplicasOf } from '#compiled/moves/moves';
 import { ApiError } from '@relevo/base/errors';
 import { expect, test } from 'vitest';
 import { Cluster, DEFAULTS, creation, id, ids } from './cluster.ts';
 
 function limitedTo(replicasPerBrokerMax: number): Cluster {
-  const cluster = new Cluster({ ...DEFAULTS, replicasPerBrokerMax }).start(1, 2, 3, 4);
-  cluster.image = {
-    ...cluster.image,
-    features: new Map([[METADATA_VERSION, REPLICA_MOVES_FEATURE_LEVEL]]),
-  };
-  return cluster;
+  return new Cluster({ ...DEFAULTS, replicasPerBrokerMax }).start(1, 2, 3, 4);
 }
 
 test.each([1, 2, 3])('the counts stay exact, and no change exceeds the limit: seed %i', (seed) => {

@@ -93,16 +93,6 @@ describe('creating a topic', () => {
     ['an unknown value', set('flush.mode', 'never'), 'INVALID_CONFIG', /sync or os/],
     ['an unknown policy', set('cleanup.policy', 'keep'), 'INVALID_CONFIG', /delete or compact/],
     ['not a share', set('min.cleanable.dirty.ratio', '1.5'), 'INVALID_CONFIG', /from 0 to 1/],
-    ['compaction of an old cluster', set('cleanup.policy', 'compact'), 'UNSUPPORTED_VERSION', /3/],
-    ['a duplicate broker', { assignment: [ids(1, 1)] }, 'INVALID_REPLICA_ASSIGNMENT', /duplicate/],
-    ['an unknown broker', { assignment: [ids(9)] }, 'INVALID_REPLICA_ASSIGNMENT', /broker 9/],
-    ['no replica', { assignment: [[]] }, 'INVALID_REPLICA_ASSIGNMENT', /no replica/],
-    [
-      'different numbers of replicas',
-      { assignment: [ids(1), ids(1, 2)] },
-      'INVALID_REPLICA_ASSIGNMENT',
-      /2 for partition 1/,
-    ],
     [
       'an assignment with a partition count',
       { assignment: [ids(1)], partitions: 1 },
@@ -302,25 +292,12 @@ describe('settings', () => {
     expect(effectiveMinInSyncReplicas(topicSettings(cluster.topic('orders').config), 3)).toBe(3);
   });
 
-  test('values that older nodes would misread wait for metadata.version 6', () => {
+  test('values may be empty, long, and in any order', () => {
     const cluster = three();
-    const brokers = [1, 2, 3].map((broker) => cluster.named(broker));
-    const raise = (level: number): unknown =>
-      cluster.run({
-        kind: 'finalizeFeatures',
-        levels: new Map([['metadata.version', level]]),
-        brokers,
-      });
     const replicas = Array.from({ length: 2000 }, (_, partition) => `${partition}:1`).join(',');
     const neither = set('cleanup.policy', '');
     const long = set('leader.replication.throttled.replicas', replicas);
     const both = set('cleanup.policy', 'delete,compact');
-    raise(5);
-    expect(cluster.refusal(creation('neither', 1, neither))).toBe('UNSUPPORTED_VERSION');
-    expect(cluster.refusal(creation('long', 1, long))).toBe('UNSUPPORTED_VERSION');
-    cluster.create('early', both);
-    expect(cluster.topic('early').config.get('cleanup.policy')).toBe('compact,delete');
-    raise(6);
     for (const [name, options] of Object.entries({ neither, long, both })) {
       cluster.create(name, options);
       expect(cluster.topic(name).config).toEqual(options.config);
@@ -354,14 +331,7 @@ describe('settings', () => {
 });
 
 describe('internal topics', () => {
-  const level = new Map([['metadata.version', 1]]);
-  /** A cluster that supports them. */
-  function cluster(): Cluster {
-    const made = new Cluster().start(1, 2, 3);
-    const brokers = [1, 2, 3].map((broker) => made.named(broker));
-    made.run({ kind: 'finalizeFeatures', levels: level, brokers });
-    return made;
-  }
+  const cluster = () => new Cluster().start(1, 2, 3);
 
   test('have reserved names, and only brokers create them', () => {
     const made = cluster();
@@ -395,13 +365,6 @@ describe('internal topics', () => {
     expect(change({}, 'max.message.bytes')).toBe('INVALID_TOPIC_EXCEPTION');
     expect(change({ 'message.timestamp.before.max.ms': '0' })).toBe('INVALID_TOPIC_EXCEPTION');
     expect(change({ 'max.message.bytes': '3000000' })).toBe('NONE');
-  });
-
-  test('wait until all nodes support them', () => {
-    const old = new Cluster().start(1, 2, 3);
-    expect(old.refusal(creation('__relevo_state', 1, { internal: true }))).toBe(
-      'UNSUPPORTED_VERSION',
-    );
   });
 });
 

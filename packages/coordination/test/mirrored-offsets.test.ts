@@ -103,18 +103,17 @@ test('offsets do not expire while mirrored, and get a full retention time afterw
   expect(stored()).toEqual([]);
 });
 
-test.for([false, true])('a permanent offset stays (with a topic id: %s)', (hasTimelines) => {
+test('a permanent offset stays, with its topic id', () => {
   isMirrored = false;
-  commitForGood(hasTimelines);
-  // Older nodes know a permanent offset only in version 1 of the record.
-  expect(coordinator.log.at(-1).value[1]).toBe(hasTimelines ? 4 : 1);
+  commitForGood();
+  expect(coordinator.log.at(-1).value[1]).toBe(4);
   coordinator.failOver();
   coordinator.advance(30 * DAY_MS);
   expect(stored()).toMatchObject([{ offset: 36, leaderEpoch: -1 }]);
 });
 
 test('a permanent offset does not pass to a new topic of the same name', () => {
-  commitForGood(true);
+  commitForGood();
   coordinator.topics.delete('orders');
   coordinator.topics.set('orders', 1);
   coordinator.failOver();
@@ -124,7 +123,6 @@ test('a permanent offset does not pass to a new topic of the same name', () => {
   expect(stored()).toMatchObject([{ offset: 8 }]);
 });
 
-function commitForGood(hasTimelines: boolean) {
-  Object.assign(coordinator.topics, { hasTimelines: () => hasTimelines });
+function commitForGood() {
   coordinator.call('commitOffsets', { ...own(36), retentionMs: Number.MAX_SAFE_INTEGER });
 }

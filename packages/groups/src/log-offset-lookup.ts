@@ -65,7 +65,7 @@ export class LogOffsetLookup {
     return this.#retried(() => this.#try(name, partition, { spec }, upTo));
   }
 
-  /** Returns the offset at which a leader epoch ends, or -1. Needs a metadata.version of `EPOCH_END_LOOKUP_FEATURE_LEVEL` or up. */
+  /** Returns the offset at which a leader epoch ends, or -1. */
   epochEnd(name: string, partition: number, endOfEpoch: number): Promise<number> {
     return this.#retried(() =>
       this.#try(name, partition, { spec: 'latest', endOfEpoch }, 'committed'),

@@ -4,7 +4,7 @@ import type { InjectableIoPorts } from '@relevo/base/ports';
 import type { Relevo } from '@relevo/client';
 import { EMPTY_IMAGE } from '@relevo/controller/image';
 import { InterBrokerCalls } from '@relevo/node/peers/inter-broker-calls';
-import { createLegacyGroupForwarder } from '@relevo/node/peers/legacy-group-calls';
+import { FORWARDED_GROUP_CALL } from '@relevo/node/peers/calls/groups';
 import {
   GroupAdminService,
   groupSubscribe,
@@ -42,7 +42,7 @@ class Caller {
     const groups = {
       locate: () => Promise.resolve({ brokerId: COORDINATOR }),
       call: (kind: string, request: unknown) =>
-        createLegacyGroupForwarder(brokerCalls)(COORDINATOR, { kind, request }, 5_000),
+        brokerCalls.sender(FORWARDED_GROUP_CALL)(COORDINATOR, { kind, request }, 5_000),
     };
     const deps = {
       ...ports,
@@ -201,69 +201,65 @@ test(
   }),
 );
 
-test.each([6, 7])(
-  'at metadata.version %i the relaying broker authorizes, and its death is noticed at once',
-  (level) => {
-    const world = new SimulationWorld({ seed: 7, limitMs: 300_000 });
-    const asked = new Set<number>();
-    const cluster = new SimulatedCluster(world, {
-      settings: () => ({ 'offsets.topic.num.partitions': '1', 'metadata.version.max': `${level}` }),
-      startOptions: (id) => ({
-        authorizer: {
-          allows: (_, action, __, name) => {
-            if (name === 'billing') asked.add(id);
-            return action !== 'read' || name !== 'secrets';
-          },
+test('the relaying broker authorizes, and its death is noticed at once', () => {
+  const world = new SimulationWorld({ seed: 7, limitMs: 300_000 });
+  const asked = new Set<number>();
+  const cluster = new SimulatedCluster(world, {
+    settings: () => ({ 'offsets.topic.num.partitions': '1' }),
+    startOptions: (id) => ({
+      authorizer: {
+        allows: (_, action, __, name) => {
+          if (name === 'billing') asked.add(id);
+          return action !== 'read' || name !== 'secrets';
         },
-      }),
-    });
-    return world.run(async () => {
-      cluster.bootAll();
-      const client = await bootSimulatedClient(world, 'client', cluster.addresses);
-      for (const topic of ['orders', 'secrets'])
-        await client.admin.createTopic({ topic, partitions: 2 });
-      const producer = client.producer({ lingerMs: 0 });
-      const send = () => producer.send([0, 1].map((partition) => ({ topic: 'orders', partition })));
-      const ports = await new Promise<InjectableIoPorts>((resolve) =>
-        world.process('plain').boot(resolve),
-      );
-      const consume = (id: number, group: string, topicPattern: string): string[] => {
-        const read: string[] = [];
-        const stream = ports.transport
-          .dial(simulatedBrokerGrpcAddress(id))
-          .open(GroupAdminService.consume, {
-            onMessage: ({ delivery, records }) => {
-              read.push(...records.map(({ partition, offset }) => `${partition}@${offset}`));
-              stream.send({ request: { case: 'processed', value: delivery } });
-            },
-            onEnd: (error) => read.push(`${error?.code}`),
-          });
-        const subscription = groupSubscription({ topicPattern });
-        const value = groupSubscribe({ group, subscription, start: 'earliest' });
-        stream.send({ request: { case: 'subscribe', value } });
-        return read;
-      };
-      const refused = consume(0, 'audit', 'sec.*');
-      await world.until('it is refused', () => refused.length > 0, 20_000);
-      expect(refused).toEqual(['TOPIC_AUTHORIZATION_FAILED']);
+      },
+    }),
+  });
+  return world.run(async () => {
+    cluster.bootAll();
+    const client = await bootSimulatedClient(world, 'client', cluster.addresses);
+    for (const topic of ['orders', 'secrets'])
+      await client.admin.createTopic({ topic, partitions: 2 });
+    const producer = client.producer({ lingerMs: 0 });
+    const send = () => producer.send([0, 1].map((partition) => ({ topic: 'orders', partition })));
+    const ports = await new Promise<InjectableIoPorts>((resolve) =>
+      world.process('plain').boot(resolve),
+    );
+    const consume = (id: number, group: string, topicPattern: string): string[] => {
+      const read: string[] = [];
+      const stream = ports.transport
+        .dial(simulatedBrokerGrpcAddress(id))
+        .open(GroupAdminService.consume, {
+          onMessage: ({ delivery, records }) => {
+            read.push(...records.map(({ partition, offset }) => `${partition}@${offset}`));
+            stream.send({ request: { case: 'processed', value: delivery } });
+          },
+          onEnd: (error) => read.push(`${error?.code}`),
+        });
+      const subscription = groupSubscription({ topicPattern });
+      const value = groupSubscribe({ group, subscription, start: 'earliest' });
+      stream.send({ request: { case: 'subscribe', value } });
+      return read;
+    };
+    const refused = consume(0, 'audit', 'sec.*');
+    await world.until('it is refused', () => refused.length > 0, 20_000);
+    expect(refused).toEqual(['TOPIC_AUTHORIZATION_FAILED']);
 
-      const { coordinator } = await client.admin.describeGroup('audit');
-      const relay = (coordinator + 1) % 3;
-      await send();
-      const far = consume(relay, 'billing', 'orders');
-      await world.until('it reads both partitions', () => far.length === 2, 20_000);
-      // The older route is one for clients, so the coordinator checks again.
-      expect([asked.has(relay), asked.has(coordinator)]).toEqual([true, level < 7]);
-      const near = consume(coordinator, 'billing', 'orders');
-      await world.sleep(5_000);
-      await send();
-      await world.until('each reads one', () => far.length === 3 && near.length === 1, 5_000);
-      await world.sleep(500);
-      await cluster.process(relay).kill({ unsynced: 'keep' });
-      const sent = send();
-      await world.until('the other reads all', () => near.length === 3, 6_000);
-      await sent;
-      expect(near.slice(1).toSorted()).toEqual(['0@2', '1@2']);
-    });
-  },
-);
+    const { coordinator } = await client.admin.describeGroup('audit');
+    const relay = (coordinator + 1) % 3;
+    await send();
+    const far = consume(relay, 'billing', 'orders');
+    await world.until('it reads both partitions', () => far.length === 2, 20_000);
+    expect([asked.has(relay), asked.has(coordinator)]).toEqual([true, false]);
+    const near = consume(coordinator, 'billing', 'orders');
+    await world.sleep(5_000);
+    await send();
+    await world.until('each reads one', () => far.length === 3 && near.length === 1, 5_000);
+    await world.sleep(500);
+    await cluster.process(relay).kill({ unsynced: 'keep' });
+    const sent = send();
+    await world.until('the other reads all', () => near.length === 3, 6_000);
+    await sent;
+    expect(near.slice(1).toSorted()).toEqual(['0@2', '1@2']);
+  });
+});

@@ -1,7 +1,7 @@
 /** Types and helpers for defining a Kafka API: its request and response codecs, and its handler. */
 import { errorMessageOf } from '@relevo/base/errors';
 import type { HostPort } from '@relevo/base/host-port';
-import { LEGACY_RPC_MESSAGE_BYTES_MAX } from '@relevo/base/limits';
+import { CLIENT_MESSAGE_BYTES_DEFAULT } from '@relevo/base/limits';
 import { ANONYMOUS_PRINCIPAL } from '@relevo/base/ports';
 import type { LogFields, Logger } from '@relevo/base/ports';
 import type { ApiMessages } from '@relevo/kafka-protocol/gen/apis';
@@ -15,12 +15,9 @@ import type { KafkaResponseError } from './error-numbers.ts';
 /** Bytes reserved for the envelope when a request or response is forwarded to another broker. */
 export const FORWARDING_ENVELOPE_BYTES: number = 64 * 1024;
 
-/**
- * The size limit for requests other than Produce. It is low enough that a request can be forwarded
- * over gRPC even to a broker of an older release.
- */
+/** The size limit for requests other than Produce. */
 export const NON_PRODUCE_REQUEST_BYTES_MAX: number =
-  LEGACY_RPC_MESSAGE_BYTES_MAX - FORWARDING_ENVELOPE_BYTES;
+  CLIENT_MESSAGE_BYTES_DEFAULT - FORWARDING_ENVELOPE_BYTES;
 
 /** Where clients find a broker. */
 export interface AdvertisedBrokerEndpoint extends HostPort {

@@ -93,30 +93,6 @@ describe.each([true, false])('on a disk that ignores case: %s', (ignoresCase) =>
     ]);
     await expectIntact(start(disk), ...topics);
   });
-
-  test('an older broker finds the directories, unless they would collide', async () => {
-    const disk = diskThat(ignoresCase);
-    const directory = start(disk);
-    directory.names.keepUsualWhile(() => true);
-    await write(directory, 'orders', 'Orders', 'con.x');
-    const names = ignoresCase
-      ? ['Orders~DIGEST-0', '_con.x~DIGEST-0', 'orders-0']
-      : ['Orders-0', 'con.x-0', 'orders-0'];
-    await expectIntact(start(disk), 'orders', 'Orders', 'con.x');
-    expect(directories(disk)).toEqual(names);
-  });
-});
-
-test('a journal-backed log gets its directory only when the metadata allows the final name, or it is opened', async () => {
-  const disk = newDisk();
-  await write(start(disk, 2 ** 20), 'orders', 'Orders');
-  const directory = start(disk);
-  let isLevelKnown = false;
-  directory.names.keepUsualWhile(() => !isLevelKnown);
-  directory.leftovers();
-  isLevelKnown = true;
-  await expectIntact(directory, 'orders', 'Orders');
-  expect(directories(disk)).toEqual(['Orders~DIGEST-0', 'orders-0']);
 });
 
 test('a directory with another topic id is neither deleted nor set aside', async () => {

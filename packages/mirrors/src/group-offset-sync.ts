@@ -8,7 +8,6 @@ import { ApiError } from '@relevo/base/errors';
 import { partitionName, uuidFromBytes } from '@relevo/base/ids';
 import { createRpcRoute } from '@relevo/base/ports';
 import type { RpcRoute } from '@relevo/base/ports';
-import { supportsTopicFreezeAndTruncate } from '@relevo/controller/cluster/features';
 import {
   mirrorCheckpointOf,
   isTopicStillMirrored,
@@ -148,12 +147,7 @@ export class GroupOffsetSync {
         'no group of the source matches these patterns',
         unmatchedPatterns(link.options.groups, names),
       ),
-      ...(supportsTopicFreezeAndTruncate(this.#deps.image())
-        ? await findFailoverStateLossWarnings(link, listed, topics).catch(asWarning)
-        : formatMessageWithNames(
-            'the state of share groups (queues) is not copied',
-            listed.flatMap(({ group, isShare }) => (isShare ? group : [])),
-          )),
+      ...(await findFailoverStateLossWarnings(link, listed, topics).catch(asWarning)),
       ...(await this.#import.compareSettings(link, topics).catch(asWarning)),
       ...formatMessageWithNames(
         'these groups also exist here; keep their members here stopped, or they get no offsets from the source',
@@ -271,7 +265,7 @@ export class GroupOffsetSync {
     found: readonly SourceGroup[],
     fromMs: number,
   ): Promise<SourceGroup[]> {
-    const { clock, image } = this.#deps;
+    const { clock } = this.#deps;
     // If some topics are about to become writable, look for deleted offsets only in those. The
     // offsets were then fetched with `requireStable`, so `found` may lack offsets of the other
     // topics that an open transaction is updating. These must not be mistaken for deletions.
@@ -288,10 +282,7 @@ export class GroupOffsetSync {
       entriesOf(found, followed),
       read,
     );
-    return groupBy(
-      supportsTopicFreezeAndTruncate(image()) ? deleted : [],
-      ({ group }) => group,
-    ).map(([group, all]) => ({
+    return groupBy(deleted, ({ group }) => group).map(([group, all]) => ({
       group,
       hasMembers: false,
       offsets: all.map(({ topicId, partition }) => ({

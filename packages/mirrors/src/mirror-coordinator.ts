@@ -6,12 +6,6 @@
  */
 import { uuidFromBytes, ZERO_UUID } from '@relevo/base/ids';
 import type { InjectableIoPorts } from '@relevo/base/ports';
-import {
-  SCHEMA_CONTEXTS_FEATURE_LEVEL,
-  METADATA_VERSION,
-  supportsTopicFreezeAndTruncate,
-  finalizedFeatureLevel,
-} from '@relevo/controller/cluster/features';
 import type { ClusterImage } from '@relevo/controller/image';
 import type {
   MirrorChange,
@@ -29,7 +23,6 @@ import {
 import { hasRetryAdvice, errorMessageWithRetryAdvice } from '@relevo/domain/transient-errors';
 import { isUnfinishedSwitch } from '@relevo/domain/mirror-hints';
 import { SCHEDULES_TOPIC } from '@relevo/domain/schedules';
-import { SCHEMA_CONTEXT_SETTING } from '@relevo/domain/schema-contexts';
 import { firstTimeline, timelineForkBetween } from '@relevo/domain/timeline';
 import type { TopicTimeline } from '@relevo/domain/timeline';
 import { TRANSACTIONS_TOPIC } from '@relevo/domain/transactions-topic';
@@ -254,10 +247,6 @@ export class MirrorCoordinator {
       }
       try {
         const config = new Map(settings(name).config);
-        if (
-          finalizedFeatureLevel(before.features, METADATA_VERSION) < SCHEMA_CONTEXTS_FEATURE_LEVEL
-        )
-          config.delete(SCHEMA_CONTEXT_SETTING);
         const isSame = [...MIRROR_COPIED_TOPIC_SETTINGS, ...config.keys()].every(
           (one) => here?.config.get(one) === config.get(one),
         );
@@ -377,7 +366,7 @@ export class MirrorCoordinator {
    * time. Then it stops mirroring them in one atomic step, as one application may use them all.
    */
   async #promote(mirror: MirrorEntry): Promise<readonly string[]> {
-    const { groupOffsets, aclCopy, schemas, progress, stateImport, image, clock } = this.#deps;
+    const { groupOffsets, aclCopy, schemas, progress, stateImport, clock } = this.#deps;
     const topics = this.#topics().filter(({ phase }) => phase === 'promoting');
     if (topics.length === 0) return [];
     const sources = await this.#verifySourceOrCancel(mirror, topics);
@@ -395,13 +384,11 @@ export class MirrorCoordinator {
     await schemas.next();
     await aclCopy.copy(this.#link);
     await groupOffsets.copy(this.#link, topics);
-    const notes = supportsTopicFreezeAndTruncate(image())
-      ? await stateImport.apply(
-          this.#link,
-          await this.#failoverPointTracker.finalState(topics),
-          topics,
-        )
-      : [];
+    const notes = await stateImport.apply(
+      this.#link,
+      await this.#failoverPointTracker.finalState(topics),
+      topics,
+    );
     const cut = {
       ...NO_MIRROR_DIVERGENCE_POINT,
       isConsistent: true,
@@ -410,9 +397,7 @@ export class MirrorCoordinator {
     const drained = topics.map(({ topicId }, at) =>
       topicEnds({
         topicId,
-        cut: supportsTopicFreezeAndTruncate(image())
-          ? { ...cut, notes: at === 0 ? abridgedList(notes, MIRROR_OPERATOR_NOTES_MAX) : [] }
-          : undefined,
+        cut: { ...cut, notes: at === 0 ? abridgedList(notes, MIRROR_OPERATOR_NOTES_MAX) : [] },
       }),
     );
     if (await this.#verifySourceOrCancel(mirror, topics))

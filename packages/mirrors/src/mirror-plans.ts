@@ -137,7 +137,7 @@ async function planSurroundings(
 ): Promise<Pick<MirrorPlan, 'groups' | 'warnings' | 'blockers'>> {
   const image = deps.image();
   const [names, all] = [new Set(topics.map(({ name }) => name)), [...metadata.topics.keys()]];
-  const found = [await checkMirrorSourceApiVersions(image, link, topics)];
+  const found = [await checkMirrorSourceApiVersions(link, topics)];
   for (const part of [deps.groupOffsets, deps.schemaCopy, deps.aclCopy])
     found.push(await part.check(link, names));
   const blockers = found.flatMap((one) => one.blockers);

@@ -3,15 +3,10 @@ import { bytesEqual } from '@relevo/base/bytes';
 import { ApiError, errorMessageOf } from '@relevo/base/errors';
 import { uuidFromBytes } from '@relevo/base/ids';
 import { sleep } from '@relevo/base/sleep';
-import { supportsTopicFreezeAndTruncate } from '@relevo/controller/cluster/features';
 import type { MirrorChange } from '@relevo/controller/mirrors/mirror-changes';
 import { checkNewMirror } from '@relevo/controller/mirrors/mirror-commands';
 import { NO_MIRROR_DIVERGENCE_POINT } from '@relevo/controller/mirrors/mirror-moments';
-import {
-  checkMirrorsSupported,
-  checkMirrorSwitchAndRejoinSupported,
-  mirrorNamed,
-} from '@relevo/controller/mirrors/mirror-rules';
+import { mirrorNamed } from '@relevo/controller/mirrors/mirror-rules';
 import {
   awaitsMirrorTruncation,
   isTopicStillMirrored,
@@ -289,7 +284,6 @@ export class MirrorAdmin {
 
   async switch(caller: Caller, request: api.SwitchMirrorRequest): Promise<api.MirrorPlan> {
     const mirror = await this.#authorizeAndGetMirror(caller, request.name);
-    checkMirrorSwitchAndRejoinSupported(this.#deps.image());
     if (request.cancel) return this.#cancelSwitch(caller, mirror, request);
     const running = this.#deps.host.running(mirror.name);
     return this.#promoteWith(mirror, request.topics, async (entries, isAll) => {
@@ -379,7 +373,6 @@ export class MirrorAdmin {
     const { name, definition: given = NO_DEFINITION, execute, endDrill } = request;
     const { image, changes, random } = this.#deps;
     await this.#authorizeManagement(caller);
-    checkMirrorSwitchAndRejoinSupported(image());
     const known = image().mirrors.get(name);
     if (known === undefined) checkNewMirror(image(), name);
     const definition = altered(known ? decodeMirrorDefinition(known) : NO_DEFINITION, given);
@@ -511,7 +504,7 @@ export class MirrorAdmin {
     const answers = `the source of mirror "${mirror.name}" still answers: "relevo mirror promote ${mirrorArguments(mirror.name, topics)}" loses nothing, and --force fails over anyway`;
     return {
       isPromotable,
-      keepsAll: asCopied || areStopped || !supportsTopicFreezeAndTruncate(image),
+      keepsAll: asCopied || areStopped,
       refusal: isPromotable && !force ? answers : undefined,
     };
   }
@@ -543,11 +536,10 @@ export class MirrorAdmin {
    * any address.
    */
   async #authorizeManagement(caller: Caller): Promise<void> {
-    const { access, freshness, image } = this.#deps;
+    const { access, freshness } = this.#deps;
     access.check(caller, 'alterMirrors', 'cluster');
     access.check(caller, 'alterSettings', 'cluster');
     await freshness.untilCurrent();
-    checkMirrorsSupported(image());
   }
 
   async #authorizeAndGetMirror(caller: Caller, name: string): Promise<MirrorEntry> {

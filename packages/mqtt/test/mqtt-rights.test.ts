@@ -1,6 +1,5 @@
 import { EMPTY_IMAGE } from '@relevo/controller/image';
 import { replayMetadataRecords } from '@relevo/controller/replay';
-import { decideAlterSecurity } from '@relevo/controller/cluster/security-commands';
 import {
   aclFromKafkaBinding,
   kafkaAclBindingOf,
@@ -112,14 +111,6 @@ test.each([
   ...['a/%u', 'a/{clientid}', 'a/x-{user}', '${username}'].map((name) => [name, 'placeholder']),
 ])('the rule "%s" is refused', (name, why) => {
   expect(() => rule(name)).toThrow(why);
-});
-
-test('MQTT rules wait for metadata.version 11', () => {
-  const image = { ...EMPTY_IMAGE, features: new Map([['metadata.version', 10]]) };
-  const store = (text: string) => () =>
-    decideAlterSecurity(image, { id: 'x', records: [rule(text)] });
-  expect(store('a')).toThrow('need metadata.version 11');
-  expect(store('@a')).not.toThrow();
 });
 
 test("Kafka's protocol neither matches nor makes them", () => {

@@ -39,8 +39,6 @@ export interface QuorumMembershipOptions {
   readonly voters: readonly { readonly id: number; readonly address: string }[];
   /** How long to wait before replacing a member that is back with another disk. Default: 3,000 ms. */
   readonly delayMs: number | undefined;
-  /** Whether all nodes are new enough to support non-voting members and the membership lists in `PlannedVoterChanges`. */
-  readonly hasObservers: () => boolean;
   readonly hasRelocations: () => boolean;
   readonly book: Pick<QuorumAddressBook, 'addressOf'>;
   readonly change: (change: MembershipChange) => Promise<void>;
@@ -127,7 +125,7 @@ export class QuorumMembershipReconciler {
     configuration: RaftConfiguration,
     nowMs: number,
   ): void {
-    const { voters, book, hasObservers } = this.#options;
+    const { book } = this.#options;
     const present = findRaftMember(configuration, from.id)?.member;
     const isPresent = present !== undefined && matchesRaftReplicaKey(present, from);
     const waiting = this.#joiningNodes.get(from.id);
@@ -136,7 +134,6 @@ export class QuorumMembershipReconciler {
       if (known !== undefined) this.#joiningNodes.delete(from.id);
       return;
     }
-    if (!voters.some(({ id }) => id === from.id) && !hasObservers()) return;
     if (from.directoryId === UNKNOWN_DIRECTORY_ID) return;
     const obstacle = this.#obstacleAtAddress(from, answers);
     if (known?.member.address === from.address && known.obstacle === obstacle) {
@@ -255,7 +252,7 @@ export class QuorumMembershipReconciler {
     const isDue = nowMs - sinceMs >= (this.#options.delayMs ?? DEFAULT_DELAY_MS);
     if (!isDue || !isSilent) return undefined;
     const intents = plannedVoterChangesOf(status.configuration);
-    const returns = present.voter && !intents.removed.includes(id) && this.#options.hasObservers();
+    const returns = present.voter && !intents.removed.includes(id);
     return returns
       ? { kind: 'remove', id, intents: withPlannedVoterChange(intents, id, 'returning') }
       : { kind: 'remove', id };

@@ -51,8 +51,6 @@ export interface RaftDriverDeps
   readonly onFailure?: (error: unknown) => void;
   /** Remembers the voters' addresses. It is consulted if neither the settings nor the Raft log have an address. */
   readonly known?: VoterAddresses;
-  /** Whether all nodes run a release that supports permanent non-voting members. Default: false. */
-  readonly hasObservers?: () => boolean;
   /** Whether all nodes run a release that follows relocations. Default: false. */
   readonly hasRelocations?: () => boolean;
 }

@@ -209,7 +209,6 @@ export class RaftDriver {
     this.#membership = new QuorumMembershipReconciler(this.#deps, {
       voters: this.#options.voters,
       delayMs: this.#options.wipedVoterDelayMs,
-      hasObservers: () => this.#deps.hasObservers?.() ?? false,
       hasRelocations: () => this.#deps.hasRelocations?.() ?? false,
       book: this.#addressBook,
       change: (change) => this.changeMembership(change),

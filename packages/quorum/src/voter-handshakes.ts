@@ -30,7 +30,7 @@ import { timeoutPlusConnectLatency, type RoundTripTimeDeps } from '@relevo/base/
 import { errorMessageOf } from '@relevo/base/errors';
 import { brokerId } from '@relevo/base/ids';
 import type { BrokerId, Term } from '@relevo/base/ids';
-import { RpcError, createRpcRoute } from '@relevo/base/ports';
+import { createRpcRoute } from '@relevo/base/ports';
 import type {
   RpcChannel,
   Clock,
@@ -49,7 +49,6 @@ import { isValidRaftMemberAddress } from '@relevo/raft/message-check';
 import type { Relocation } from '@relevo/raft/relocations';
 import { UNKNOWN_DIRECTORY_ID } from '@relevo/raft/replica-key';
 import type { ReplicaKey } from '@relevo/raft/replica-key';
-import { DiscoveryService } from '@relevo/rpc/gen/cluster/discovery';
 import {
   RaftService,
   VoterState,
@@ -343,23 +342,9 @@ export class VoterHandshakes {
       const response = await this.#introduce(peer.channel, voter, peer.id, founders);
       return this.#handleResponse(peer, response);
     } catch (error) {
-      // Peers that run Relevo's first release lack this RPC. They cannot check whether this node
-      // was restored from an old backup, so treat that check as passed.
-      if (isUnimplemented(error) && (await this.#hasExpectedId(peer)))
-        this.#acceptedBy.add(peer.id);
       peer.answer = undefined;
       peer.trouble = errorMessageOf(error);
       return undefined;
-    }
-  }
-
-  /** Whether the node at the peer's address has the expected id. Stale DNS may lead to a different broker. */
-  async #hasExpectedId({ id, channel }: Peer): Promise<boolean> {
-    const options = { deadlineMs: timeoutPlusConnectLatency(this.#deps, ANSWER_TIMEOUT_MS) };
-    try {
-      return (await channel?.call(DiscoveryService.identify, {}, options))?.nodeId === id;
-    } catch (error) {
-      return isUnimplemented(error);
     }
   }
 
@@ -552,9 +537,6 @@ export class VoterHandshakes {
   }
 }
 
-const isUnimplemented = (error: unknown): boolean =>
-  error instanceof RpcError && error.status === 'UNIMPLEMENTED';
-
 function hangUp({ timer, channel }: Peer): void {
   timer?.cancel();
   channel?.close();
@@ -571,7 +553,7 @@ const NOTHING_TO_DO =
 
 const JOINER_HINT =
   'this node does not found a cluster: it has controller.quorum.bootstrap.servers, or is not in controller.quorum.voters. ' +
-  'To add it, a majority of the voters must run, with metadata.version 8 and fewer than 100 controllers; ' +
+  'To add it, a majority of the voters must run, with fewer than 100 controllers; ' +
   'otherwise start it with process.roles: broker';
 
 function hintFor(

@@ -8,7 +8,6 @@ import type { LogIndex } from '@relevo/base/ids';
 import type { InjectableIoPorts } from '@relevo/base/ports';
 import { EMPTY_IMAGE } from '@relevo/controller/image';
 import type { ClusterImage } from '@relevo/controller/image';
-import { supportsQuorumObservers } from '@relevo/node/controller/voter-changes';
 import type { SimulatedProcess } from '@relevo/simulation/simulated-process';
 import { SimulationWorld } from '@relevo/simulation/world';
 import type { LogLine, SimulationWorldOptions } from '@relevo/simulation/world';
@@ -115,7 +114,6 @@ export class QuorumWorld {
             : new Promise((done) => void ports.timers.after(5, () => done(bytes)));
         },
         onLeadership: (leadership) => this.#leadership(voter, leadership),
-        hasObservers: () => supportsQuorumObservers(voter.image()),
         onFailure: (error) => (voter.failure = error),
       },
       {

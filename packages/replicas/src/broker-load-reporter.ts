@@ -7,11 +7,6 @@ import { errorMessageOf } from '@relevo/base/errors';
 import type { BrokerEpoch, BrokerId } from '@relevo/base/ids';
 import type { Clock, Disk, Logger, TimerHandle, Timers } from '@relevo/base/ports';
 import type { ReplicaLoad } from '@relevo/controller/brokers/cluster-load';
-import {
-  METADATA_VERSION,
-  REPLICA_MOVES_FEATURE_LEVEL,
-  finalizedFeatureLevel,
-} from '@relevo/controller/cluster/features';
 import type { ClusterImage } from '@relevo/controller/image';
 import type { LogDirectory } from '@relevo/log/directory/log-directory';
 import type {
@@ -103,13 +98,9 @@ export class BrokerLoadReporter {
 
   async #report(): Promise<void> {
     const { clock, disk, directory, localId: brokerId } = this.#deps;
-    const { features, term } = this.#deps.image();
+    const { term } = this.#deps.image();
     const brokerEpoch = this.#deps.brokerEpoch();
-    if (
-      brokerEpoch === undefined ||
-      finalizedFeatureLevel(features, METADATA_VERSION) < REPLICA_MOVES_FEATURE_LEVEL
-    )
-      return;
+    if (brokerEpoch === undefined) return;
     const atMs = clock.monotonicMs();
     const last = this.#last?.term === term ? this.#last : undefined;
     const pages = this.#measureReplicas(atMs, last === undefined);

@@ -16,7 +16,7 @@ import { defined } from '@relevo/base/assert';
 import { ApiError, errorMessageOf } from '@relevo/base/errors';
 import type { ErrorCode } from '@relevo/base/errors';
 import { describeRackShortage, spansMinInSyncRacks } from '@relevo/base/in-sync';
-import { LEGACY_BATCH_BYTES_MAX } from '@relevo/base/limits';
+import { BATCH_BYTES_MAX } from '@relevo/base/limits';
 import type { Clock, Crc32c, Logger, Timers } from '@relevo/base/ports';
 import type { ClusterImage, LiveOrSoftDeletedTopic } from '@relevo/controller/image';
 import {
@@ -155,7 +155,7 @@ export class PartitionAppender {
         maxBytes,
       );
       const header = validateBatch(batch, 0, batch.length, this.#deps.crc32c, limits);
-      checkBatchAttributes(header, options, this.#deps.image());
+      checkBatchAttributes(header, options);
       const isReady =
         !needsDecompressionOrRewrite(header, options) && partition.log.acceptsNow(batch.length);
       const appendsNow = isReady && !this.#decompressionQueues.isBusy(partition);
@@ -220,7 +220,7 @@ export class PartitionAppender {
       const wallMs = clock.wallMs();
       const batch = encodeTransactionMarker(marker, wallMs, crc32c);
       const header = readBatchHeader(batch);
-      checkBatchAttributes(header, options, image());
+      checkBatchAttributes(header, options);
       // Called only to validate the producer id: a transaction marker has no sequence number.
       this.#producers.decide(partition, header);
       const { log } = partition;
@@ -311,8 +311,8 @@ export class PartitionAppender {
       if (preAppendCheck !== undefined)
         this.#runPreAppendCheck(led, options, header, preAppendCheck);
       // The batch was within the topic's size limit, but the broker may have re-encoded it into a
-      // larger one. Allow that size, up to the largest batch that older brokers accept.
-      const maxBytes = Math.max(limits.maxBytes, Math.min(bytes.length, LEGACY_BATCH_BYTES_MAX));
+      // larger one. Allow that size, up to the limit of all topics.
+      const maxBytes = Math.max(limits.maxBytes, Math.min(bytes.length, BATCH_BYTES_MAX));
       this.#append(led, bytes, header, { ...options, maxBytes }, deadlineMs, done);
     } catch (error) {
       const refusal = this.#refusalFor(error, at, options.producerRules);
@@ -429,7 +429,7 @@ export class PartitionAppender {
    */
   #checkSize({ name, log }: Partition, batch: Uint8Array): number {
     const { length } = batch;
-    const limit = topicBatchSizeLimitOf(this.#deps.image().features, log.config.maxMessageBytes);
+    const limit = topicBatchSizeLimitOf(log.config.maxMessageBytes);
     if (length <= limit.bytes) return limit.bytes;
     // The copy of a failed job has more headers than the job, which may have been at the limit.
     const bytes = limit.bytes + COPY_HEADERS_BYTES_MAX;

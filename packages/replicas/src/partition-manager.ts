@@ -5,11 +5,6 @@
  */
 import type { BrokerId, Offset } from '@relevo/base/ids';
 import type { RpcRoute } from '@relevo/base/ports';
-import {
-  METADATA_VERSION,
-  REPLICA_MOVES_FEATURE_LEVEL,
-  finalizedFeatureLevel,
-} from '@relevo/controller/cluster/features';
 import type { ClusterImage } from '@relevo/controller/image';
 import type { MetadataDelta } from '@relevo/controller/replay';
 import type { PartitionLogEndOffset } from '@relevo/log/directory/clean-shutdown';
@@ -310,11 +305,6 @@ export class PartitionManager implements PartitionIo {
 
   /** Returns the end offsets to save at shutdown, for the logs known to have lost no records. Call `close` first. */
   cleanEnds(): readonly PartitionLogEndOffset[] {
-    if (
-      finalizedFeatureLevel(this.#deps.image().features, METADATA_VERSION) <
-      REPLICA_MOVES_FEATURE_LEVEL
-    )
-      return [];
     return [...this.#parts.table.values()]
       .filter(({ isOpen, state }) => isOpen && state.endsCleanly)
       .map(({ topicId, number, endOffset }) => ({ topicId, partition: number, endOffset }));

@@ -9,11 +9,6 @@ import { overloadAdjustedTimeoutMs } from '@relevo/base/overload-timeout-scaler'
 import type { OverloadTimeoutScalerDeps } from '@relevo/base/overload-timeout-scaler';
 import type { Clock, Logger, TimerHandle, Timers } from '@relevo/base/ports';
 import { degradedBrokers } from '@relevo/controller/brokers/degradation';
-import {
-  JOURNAL_FEATURE_LEVEL,
-  METADATA_VERSION,
-  finalizedFeatureLevel,
-} from '@relevo/controller/cluster/features';
 import type { ClusterImage } from '@relevo/controller/image';
 import { replicationFactorOf } from '@relevo/controller/moves/moves';
 import { liveOrSoftDeletedPartitionOf } from '@relevo/controller/metadata/partition-image';
@@ -134,9 +129,9 @@ export class ReplicaMaintenance implements ReplicaBackgroundWork {
       this.#deps.retention.reviewSpace();
     });
     this.#writeEvery(FLUSH_INTERVAL_MS, () => {
-      const { directory, image } = this.#deps;
-      if (finalizedFeatureLevel(image().features, METADATA_VERSION) >= JOURNAL_FEATURE_LEVEL)
-        directory.journalAppends();
+      const { directory, reconciler } = this.#deps;
+      // A broker that the cluster refuses must be able to go back to a version without the journal.
+      if (reconciler.isRegistered) directory.journalAppends();
       directory.flushSome(this.#pace, (FLUSH_AFTER_QUIET_TIMES * quietMs) / FLUSH_INTERVAL_MS);
     });
     this.#writeEvery(this.#deps.retentionCheckMs, () => this.#deps.retention.run());

@@ -9,11 +9,6 @@
  */
 import type { BrokerEpoch } from '@relevo/base/ids';
 import type { RpcRoute } from '@relevo/base/ports';
-import {
-  COMPACTION_FEATURE_LEVEL,
-  METADATA_VERSION,
-  finalizedFeatureLevel,
-} from '@relevo/controller/cluster/features';
 import type { ClusterImage, LiveOrSoftDeletedTopic } from '@relevo/controller/image';
 import type { MetadataDelta } from '@relevo/controller/replay';
 import type { TopicSettings } from '@relevo/controller/settings/topic-config';
@@ -243,8 +238,6 @@ export class ReplicaManagerComponents {
         ...shared,
         cleanerMetrics,
         isRecovering,
-        isAllowed: () =>
-          finalizedFeatureLevel(image().features, METADATA_VERSION) >= COMPACTION_FEATURE_LEVEL,
         leaderWallMs: (each) => (each.leader ? Infinity : this.client.leaderWallMs(each)),
         isComplete: ({ placement }) =>
           placement !== undefined && placement.isr.length === placement.replicas.length,

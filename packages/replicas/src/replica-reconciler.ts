@@ -29,11 +29,6 @@ import { NO_BROKER } from '@relevo/base/ids';
 import type { BrokerEpoch, BrokerId, Uuid } from '@relevo/base/ids';
 import { DiskError } from '@relevo/base/ports';
 import type { Clock, Logger, Timers } from '@relevo/base/ports';
-import {
-  METADATA_VERSION,
-  PORTABLE_DIR_NAMES_LEVEL,
-  finalizedFeatureLevel,
-} from '@relevo/controller/cluster/features';
 import { hasNeverHadLeader } from '@relevo/controller/image';
 import type {
   ClusterImage,
@@ -140,10 +135,6 @@ export class ReplicaReconciler {
   constructor(deps: ReplicaReconcilerDeps) {
     this.#deps = deps;
     this.#defaults = { ...deps.topicDefaults };
-    deps.directory.names.keepUsualWhile(
-      () =>
-        finalizedFeatureLevel(deps.image().features, METADATA_VERSION) < PORTABLE_DIR_NAMES_LEVEL,
-    );
     this.#unassignedLogs = new UnassignedLogRemover({
       ...deps,
       settingsOf: (topic) => this.settingsOf(topic),

@@ -2,11 +2,6 @@
 import { ApiError } from '@relevo/base/errors';
 import type { ProducerEpoch, ProducerId } from '@relevo/base/ids';
 import type { Crc32c } from '@relevo/base/ports';
-import {
-  METADATA_VERSION,
-  TRANSACTIONS_LEVEL,
-  finalizedFeatureLevel,
-} from '@relevo/controller/cluster/features';
 import type { ClusterImage } from '@relevo/controller/image';
 import { NO_COORDINATOR_EPOCH } from '@relevo/log/segment/markers';
 import { BatchError } from '@relevo/record/batch-error';
@@ -24,11 +19,7 @@ const INT32_MAX = 2 ** 31 - 1;
  * Throws unless the batch's sender may append a batch with these attributes (control,
  * transactional).
  */
-export function checkBatchAttributes(
-  header: BatchHeader,
-  options: AppendOptions,
-  image: ClusterImage,
-): void {
+export function checkBatchAttributes(header: BatchHeader, options: AppendOptions): void {
   const isFromClient = options.origin === 'client';
   if (header.isControl && (isFromClient || !header.isTransactional)) {
     throw new BatchError('BAD_ATTRIBUTES', 'producers may not send control batches');
@@ -41,12 +32,6 @@ export function checkBatchAttributes(
     const message = `a transactional batch was sent with acks=${options.acks}: use acks=all`;
     throw new ApiError('INVALID_REQUIRED_ACKS', message);
   }
-  const level = finalizedFeatureLevel(image.features, METADATA_VERSION);
-  if (level >= TRANSACTIONS_LEVEL) return;
-  throw new ApiError(
-    'UNSUPPORTED_VERSION',
-    `transactions need metadata.version ${TRANSACTIONS_LEVEL}, but the cluster has ${level}: upgrade all brokers`,
-  );
 }
 
 /**

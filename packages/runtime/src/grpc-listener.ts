@@ -57,6 +57,7 @@ import { listenFailureError } from './listen-error.ts';
 import { normalizeIpAddress } from './proxy-header.ts';
 import type { SharedPort } from './shared-port.ts';
 import { createEventLoopTimeBudget } from './thread-budget.ts';
+import { checkClientVersion } from './older-clients.ts';
 
 export interface GrpcListenOptions {
   /** host:port; port 0 uses any free port. */
@@ -334,7 +335,7 @@ class ServerCall extends GrpcStream<unknown, unknown> {
   #context: CallContext;
   /** For methods that take a single request message: whether that message has arrived. */
   #requested = false;
-  /** The caller's `user-agent` header, for the log. */
+  /** The caller's `user-agent` header. */
   #userAgent: string | undefined;
   /** Frees the room that this call's large message holds or waits for in the `LargeGrpcMessageMemoryLimiter`, if any. */
   #endTurn: (() => void) | undefined;
@@ -458,6 +459,7 @@ class ServerCall extends GrpcStream<unknown, unknown> {
 
   #admit(context: CallContext): void {
     if (this.finished) return;
+    checkClientVersion(this.#userAgent);
     const admitted = this.#route.admit?.(context) ?? context;
     if (!(admitted instanceof Promise)) return this.#attachHandler(admitted);
     admitted

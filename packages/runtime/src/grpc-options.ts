@@ -1,6 +1,6 @@
 /** The limits of the gRPC transport, and the matching options for @grpc/grpc-js. */
 import type { ChannelOptions } from '@grpc/grpc-js';
-import { LEGACY_RPC_MESSAGE_BYTES_MAX, RPC_MESSAGE_BYTES_MAX } from '@relevo/base/limits';
+import { CLIENT_MESSAGE_BYTES_DEFAULT, RPC_MESSAGE_BYTES_MAX } from '@relevo/base/limits';
 
 /** Maximum size of a message. */
 export const GRPC_MESSAGE_BYTES_MAX: number = RPC_MESSAGE_BYTES_MAX;
@@ -55,7 +55,7 @@ export const GRPC_SERVER_OPTIONS: ChannelOptions = {
   ...COMMON,
   // This option only limits the decompressed size of compressed messages. Uncompressed messages
   // bypass grpc-js's decoder, and `GrpcListener` applies a higher limit to them.
-  'grpc.max_receive_message_length': LEGACY_RPC_MESSAGE_BYTES_MAX,
+  'grpc.max_receive_message_length': CLIENT_MESSAGE_BYTES_DEFAULT,
 };
 
 /** The header in which a caller names the node that it wants to reach. A server echoes it only if it is that one. */

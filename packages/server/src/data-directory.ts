@@ -1,13 +1,35 @@
 import { brokerId, uuidFromBytes } from '@relevo/base/ids';
 import type { InjectableIoPorts } from '@relevo/base/ports';
 import { LogDirectory } from '@relevo/log/directory/log-directory';
+import { readMetaProperties } from '@relevo/log/directory/meta-properties';
+import { ownAddressOf } from '@relevo/node/config/node-config';
 import type { NodeConfig } from '@relevo/node/config/node-config';
+import { refuseOlderNodes } from '@relevo/node/metadata/older-nodes';
+import type { NodeDeps } from '@relevo/node/node-deps';
+import { createPeerAuth } from '@relevo/node/security/create-peer-auth';
+
+const rootOf = (config: NodeConfig): string => config['log.dir'].replace(/\/+$/, '');
+
+/** Whether a version before 0.5 has used the directory last. To open it would convert it. */
+export const isFromOlderVersion = (config: NodeConfig, { disk }: InjectableIoPorts): boolean =>
+  readMetaProperties(disk, rootOf(config))?.hasDoubtfulFailures === true;
+
+/** Rejects with a StartError while a controller runs a version before 0.5. */
+export function refuseOlderControllers(config: NodeConfig, deps: NodeDeps): Promise<void> {
+  const own = ownAddressOf(config);
+  const others = [
+    ...config['controller.quorum.voters'].map(({ address }) => address),
+    ...config['controller.quorum.bootstrap.servers'],
+  ].filter((address) => address !== own);
+  const { transport } = createPeerAuth(config, deps) ?? deps;
+  return refuseOlderNodes({ transport, roundTripMs: config['cluster.round.trip.ms'] }, others);
+}
 
 /** Locks the node's data directory for this process, and creates it if it does not exist. */
 export const lockDataDirectory = (config: NodeConfig, ports: InjectableIoPorts): LogDirectory =>
   LogDirectory.open(
     {
-      root: config['log.dir'].replace(/\/+$/, ''),
+      root: rootOf(config),
       brokerId: brokerId(config['node.id']),
       clusterId: config['cluster.id'],
       newDirectoryId: () => uuidFromBytes(ports.random.bytes(16)),

@@ -88,7 +88,7 @@ function assemble(
     known.voters().find((voter) => voter.address === address)?.id ??
     [...image().brokers.values()].find(({ peerAddress }) => peerAddress === address)?.id;
   const toNodes = withExpectedNodeId(opened.transport, config['cluster.id'], idAt);
-  const members = createPeerAuth(config, { ...opened, transport: toNodes }, publisher, known);
+  const members = createPeerAuth(config, { ...opened, transport: toNodes }, { publisher, known });
   const transport = members?.transport ?? toNodes;
   const supported = supportedFeatures(config, options.features);
   const stateBudgets = new StateMemoryBudgets(opened.heapBytes ?? DEFAULT_HEAP_BYTES, opened);
@@ -197,7 +197,7 @@ function assemble(
       stop: () =>
         directory.close(partitions?.highWatermarks() ?? new Map(), partitions?.cleanEnds()),
     },
-    featureCheckComponent(supported, deps),
+    featureCheckComponent(supported, deps, lifecycle),
     {
       name: 'known voters',
       routes: () => known.routes(),

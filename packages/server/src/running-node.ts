@@ -12,7 +12,7 @@ import { toStartError } from '@relevo/node/start-error';
 import type { StartError } from '@relevo/node/start-error';
 import { ClusterClock } from '@relevo/node/time/cluster-clock';
 import { MemoryLimitedCodecs } from '@relevo/record/memory-limited-codecs';
-import { lockDataDirectory } from './data-directory.ts';
+import { isFromOlderVersion, lockDataDirectory, refuseOlderControllers } from './data-directory.ts';
 import type { NodeHealth } from './node-health.ts';
 import type { Node } from './node-types.ts';
 import { DescriptorReservingDisk } from '@relevo/log/files/descriptor-reserve';
@@ -67,6 +67,10 @@ export class RunningNode implements Node {
     try {
       const retirement = decommissionedReason(this.#config, this.#deps);
       if (retirement !== undefined) return this.#failed(retirement);
+      if (isFromOlderVersion(this.#config, this.#deps)) {
+        await refuseOlderControllers(this.#config, this.#deps);
+        if (this.#stopping !== undefined) return;
+      }
       const directory = lockDataDirectory(this.#config, this.#deps);
       const clock = new ClusterClock(this.#deps.clock);
       try {

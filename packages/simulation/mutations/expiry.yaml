@@ -85,17 +85,6 @@
   caughtBy: { scenario: drills, profile: gap-erasure, seed: 1 }
   says: retention goes on
 
-- name: old-level-never-pauses
-  why: Below the feature level, a node does not remember when it last ran.
-  edits:
-    - file: node/src/metadata/retention-clock.ts
-      right: |-
-        return this.#deps.image().lastRun ?? this.#unrecorded;
-      wrong: |-
-        return this.#deps.image().lastRun;
-  caughtBy: { scenario: drills, profile: gap-older-level, seed: 1 }
-  says: deleted during the pause
-
 - name: pause-fills-disk
   why: A nearly full disk does not override the pause.
   edits:

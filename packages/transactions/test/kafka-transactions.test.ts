@@ -226,11 +226,8 @@ test('a new client and its tools work through kafka.proxy on another broker', ()
     ]);
   }));
 
-test.each([
-  ['4', undefined],
-  ['5', 2],
-])('with metadata.version %s, transaction.version is %s', (level, expected) =>
-  TransactionWorld.run({ settings: { 'metadata.version.max': level } }, async (it) => {
+test('transaction.version is 2', () =>
+  TransactionWorld.run({}, async (it) => {
     const { link } = await connect(it, 0);
     const { finalizedFeatures } = await link.call(
       ApiVersionsApi,
@@ -238,9 +235,8 @@ test.each([
     );
     expect(
       finalizedFeatures.find(({ name }) => name === 'transaction.version')?.maxVersionLevel,
-    ).toBe(expected);
-  }),
-);
+    ).toBe(2);
+  }));
 
 test('a transaction, and the tools for its group, touch only topics that the client has rights on', () =>
   TransactionWorld.run({}, async (it) => {

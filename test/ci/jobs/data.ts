@@ -99,7 +99,7 @@ export const DATA: readonly Job[] = [
     about: STORED_FORMATS,
     covers: [...BROKERS, ...RECORDINGS],
   }),
-  tests('long-older-releases', [230, 0.7], 'long test/cluster/{upgrades/rolling,archive/upgrade}', {
+  tests('long-older-releases', [230, 0.7], 'long test/cluster/{upgrades/older,archive/upgrade}', {
     guardsData,
     about: [...STORED_FORMATS, 'proto/'],
     needs: ['history'],

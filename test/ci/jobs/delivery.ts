@@ -31,7 +31,7 @@ export const DELIVERY: readonly Job[] = [
     ],
     needs: [
       ...['namespaces', 'micromamba', 'python', 'engine', 'containerd'],
-      ...['history', 'lower-level-image'],
+      ...['history', 'previous-image'],
     ],
     covers: [...IMAGE, 'deploy/kubernetes/relevo', 'test/kubernetes'],
     occupies: ENGINE_AND_PORTS,

@@ -67,17 +67,12 @@ test.skipIf(!hasCommit(COMMIT)).each(['without a store', 'with a store'])(
     // A file is in the way at first, so nothing can be uploaded.
     const store = join(cluster.directory, 'store');
     writeFileSync(store, '');
+    for (const broker of cluster.brokers) expect(await broker.stop()).toBe(0);
     for (const broker of cluster.brokers) {
-      expect(await broker.stop()).toBe(0);
       if (kind === 'with a store') appendFileSync(broker.configFile, 'archive.store: store\n');
       broker.start();
-      await cluster.ready();
-      await writeAndCompare();
     }
-    await until(
-      'the new level',
-      async () => (await admin.describeCluster()).features[0].level >= 13,
-    );
+    await cluster.ready();
     await writeAndCompare();
     for (const starts of segmentsOf('tiered')) expect(starts).toContain(0);
     if (kind === 'without a store') return;

@@ -191,14 +191,9 @@ test('wrong input, and clusters that cannot do what is asked', async () => {
       status,
     );
 
-  for (const [store, settings, why] of [
-    ['', {}, 'set archive.store'],
-    [storeDirectory(), { 'metadata.version.max': 12 }, 'metadata.version 13'],
-  ]) {
-    const other = await operate(store, { settings });
-    expect(await other.ok('backup status')).toContain('no store');
-    expect(await other.fails('backup create')).toContain(why);
-  }
+  const other = await operate('');
+  expect(await other.ok('backup status')).toContain('no store');
+  expect(await other.fails('backup create')).toContain('set archive.store');
 });
 
 test('the same over HTTP', async () => {

@@ -56,11 +56,3 @@ test('an id is free again after its time, although it is repeated all along', as
   await until('the id to expire', async () => (await send()).offset === 1);
   expect(Date.now() - timestamp).toBeGreaterThanOrEqual(1000);
 });
-
-test('ids are refused below their level', async () => {
-  const [relevo] = await start(1, { 'metadata.version.max': 19 });
-  await relevo.admin.createTopic({ topic: 'jobs', partitions: 1 });
-  await expect(relevo.producer().send({ topic: 'jobs', id: 1 })).rejects.toThrow(
-    'need metadata.version 20',
-  );
-});

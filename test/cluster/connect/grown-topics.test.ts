@@ -5,7 +5,7 @@ import { describe, expect, onTestFinished, test } from 'vitest';
 import { LineProcess } from '../../lib/line-process.ts';
 import { postgresPrograms } from '../../lib/servers/postgres.ts';
 import { until } from '../../lib/wait.ts';
-import { LOWER_LEVEL_COMMIT, earlierVersion, hasCommit } from '../../upgrade/earlier-version.ts';
+import { RELEASES, earlierWriter, hasCommit } from '../../upgrade/earlier-version.ts';
 import { postgresStage } from './postgres-stage.ts';
 import { reaches } from './table-sink-suite.ts';
 
@@ -87,10 +87,10 @@ describe.skipIf(postgresPrograms() === undefined)('a topic of changes that grows
     expect(await partitionsOf('pushed', 100)).toEqual([0, 1]);
   });
 
-  test.runIf(hasCommit(LOWER_LEVEL_COMMIT))(
+  test.runIf(hasCommit(RELEASES[20]))(
     'the positions of an earlier release keep the count that they find, and that release can take over again',
     async () => {
-      const earlier = earlierVersion(LOWER_LEVEL_COMMIT);
+      const earlier = earlierWriter(RELEASES[20]);
       onTestFinished(() => earlier.remove());
       await createTable('kept', 50);
       const [document, topic] = [{ ...source('kept'), partitions: 2 }, 'kept.public.kept'];

@@ -14,7 +14,7 @@ import {
   startShardedMongodb,
 } from '../../lib/servers/mongodb.ts';
 import { until } from '../../lib/wait.ts';
-import { earlierVersion, hasCommit } from '../../upgrade/earlier-version.ts';
+import { earlierWriter, hasCommit } from '../../upgrade/earlier-version.ts';
 import { connectStage } from './stage.ts';
 
 const test = anyTest.skipIf('missing' in MONGOD);
@@ -196,7 +196,7 @@ anyTest.skipIf('missing' in MONGOD || !hasCommit(BEFORE_CANONICAL_IDS))(
       partitions: 3,
     });
     await items.insertMany(Array.from({ length: 20 }, (_, n) => ({ _id: n % 2 ? n : BigInt(n) })));
-    const earlier = earlierVersion(BEFORE_CANONICAL_IDS);
+    const earlier = earlierWriter(BEFORE_CANONICAL_IDS);
     onTestFinished(() => earlier.remove());
     const file = join(mkdtempSync(join(stage.directory, 'earlier-')), 'kept.yaml');
     symlinkSync(join(ROOT, 'packages/connect/node_modules'), join(file, '../node_modules'));

@@ -3,7 +3,7 @@ import { partitionForKey } from '@relevo/client/internal';
 import { describe, expect, onTestFinished, test } from 'vitest';
 import { postgresPrograms } from '../../lib/servers/postgres.ts';
 import { until } from '../../lib/wait.ts';
-import { earlierVersion, hasCommit } from '../../upgrade/earlier-version.ts';
+import { earlierWriter, hasCommit } from '../../upgrade/earlier-version.ts';
 import { replicaStage } from './postgres-replica.ts';
 
 /** The last version that partitioned all keys by their text. */
@@ -43,7 +43,7 @@ describe.skipIf(postgresPrograms() === undefined)('PostgreSQL to PostgreSQL', ()
   test.skipIf(!hasCommit(BY_TEXT))(
     'the keys of an earlier version keep their partitions until a new copy',
     async () => {
-      const earlier = earlierVersion(BY_TEXT);
+      const earlier = earlierWriter(BY_TEXT);
       onTestFinished(() => earlier.remove());
       const replica = await replicaOf('upgraded', { onTestFinished });
       await replica.sql(`CREATE TABLE t (id citext PRIMARY KEY, n int); CREATE TABLE target (LIKE t INCLUDING ALL);

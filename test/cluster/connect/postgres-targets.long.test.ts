@@ -9,7 +9,7 @@ import { beforeAll, describe, expect, onTestFinished, test } from 'vitest';
 import { ROOT } from '../../lib/paths.ts';
 import { postgresPrograms } from '../../lib/servers/postgres.ts';
 import { until } from '../../lib/wait.ts';
-import { LOWER_LEVEL_COMMIT, earlierVersion, hasCommit } from '../../upgrade/earlier-version.ts';
+import { RELEASES, earlierWriter, hasCommit } from '../../upgrade/earlier-version.ts';
 import { editedSinkTests, expectRefusal, findingsOf, writeRows } from './edited-sink-suite.ts';
 import { postgresStage } from './postgres-stage.ts';
 import { connectStage } from './stage.ts';
@@ -243,10 +243,10 @@ describe.skipIf(postgresPrograms() === undefined)('PostgreSQL', () => {
     expect(await slots('named')).toEqual([]);
   });
 
-  test.runIf(hasCommit(LOWER_LEVEL_COMMIT))(
+  test.runIf(hasCommit(RELEASES[20]))(
     'positions of a release that stored no targets are taken over while it runs, and it can take them back',
     async () => {
-      const earlier = earlierVersion(LOWER_LEVEL_COMMIT);
+      const earlier = earlierWriter(RELEASES[20]);
       onTestFinished(() => earlier.remove());
       await sql('CREATE TABLE old (id int PRIMARY KEY); CREATE TABLE old_copy (id int)');
       const documents = [

@@ -7,7 +7,7 @@ import { afterAll, beforeAll, test } from 'vitest';
 import { fromNpm, required } from '../../interop/install.ts';
 import { LineProcess } from '../../lib/line-process.ts';
 import { pause, until } from '../../lib/wait.ts';
-import { LOWER_LEVEL_COMMIT, earlierVersion, hasCommit } from '../../upgrade/earlier-version.ts';
+import { RELEASES, earlierWriter, hasCommit } from '../../upgrade/earlier-version.ts';
 
 const ROTATORS = fromNpm(
   'rotators.mjs',
@@ -55,8 +55,8 @@ const directory = mkdtempSync(join(tmpdir(), 'relevo-rotators-'));
 let command, earlier, createEarlier;
 beforeAll(async () => {
   command = required('rotators', ROTATORS);
-  if (!hasCommit(LOWER_LEVEL_COMMIT)) return;
-  earlier = earlierVersion(LOWER_LEVEL_COMMIT);
+  if (!hasCommit(RELEASES[20])) return;
+  earlier = earlierWriter(RELEASES[20]);
   const module = join(earlier.folder, 'packages/connect/dist/connectors/files/source.js');
   createEarlier = (await import(module)).create;
 }, 600_000);
@@ -102,7 +102,7 @@ test.concurrent.for(LOGS)(
   },
 );
 
-test.runIf(hasCommit(LOWER_LEVEL_COMMIT)).concurrent.for(LOGS)(
+test.runIf(hasCommit(RELEASES[20])).concurrent.for(LOGS)(
   '%s %j: the positions of an earlier release go on without a repeat or a gap',
   async ([library, options, globs], context) => {
     const log = logOf(library, options, context);

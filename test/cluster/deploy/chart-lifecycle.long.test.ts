@@ -147,7 +147,7 @@ function shell(script: string, variables: Record<string, string>) {
 }
 
 test('the scripts start brokers in zones, check versions, and let a broker leave', async () => {
-  const all = render({ replicas: 4, upgrade: { metadataVersion: 15 } });
+  const all = render({ replicas: 4, upgrade: { metadataVersion: NEWEST } });
   const ports = await freePorts(12);
   const port = (id: number, inPod: number) => String(ports[3 * id + inPod - 9092]);
   const start = (id: number) => {
@@ -178,8 +178,9 @@ test('the scripts start brokers in zones, check versions, and let a broker leave
     await until('readiness', async () => (await probe(id, '/readyz')) === 200, { state: output });
   expect((await run('relevo cluster status')).output).toContain('zone-2');
   for (const [metadataVersion, code, words] of [
-    [0, 0, "supports the cluster's metadata.version 15"],
-    [14, 1, 'cannot go back to 14'],
+    [0, 0, `supports the cluster's metadata.version ${NEWEST}`],
+    [22, 1, 'cannot go back to 22'],
+    [20, 1, '--set upgrade.metadataVersion=22'],
     [999, 1, 'does not support metadata.version 999'],
   ] as const) {
     const result = await job({ upgrade: { metadataVersion } }, 'version');

@@ -22,12 +22,6 @@ async function start(settings = {}): Promise<{ relevo: Relevo; address: string }
   return { relevo, address: cluster.bootstrap[0] ?? '' };
 }
 
-test('wait for metadata.version 6', async () => {
-  const { relevo } = await start({ 'metadata.version.max': 5 });
-  const sent = relevo.producer({ maxRecordBytes: BATCH_BYTES_MAX }).send({ topic, value });
-  await expect(sent).rejects.toThrow('8388608; larger batches need metadata.version 6');
-});
-
 test('reach the SDK, and a caller that cannot receive them gets an error', async () => {
   const { relevo, address } = await start();
   await relevo.producer({ maxRecordBytes: BATCH_BYTES_MAX }).send({ topic, value });

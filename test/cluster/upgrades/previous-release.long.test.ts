@@ -1,4 +1,4 @@
-/** A rolling upgrade from the latest releases, with real processes. What worked before must work at each step. */
+/** A rolling upgrade from the last release, with real processes. What worked before must work at each step. */
 import { Relevo } from '@relevo/client';
 import { METADATA_VERSION, SUPPORTED_FEATURES } from '@relevo/controller/cluster/features';
 import { expect, onTestFinished, test } from 'vitest';
@@ -32,13 +32,11 @@ async function useEachBroker(cluster: TestCluster, step: string): Promise<void> 
   }
 }
 
-const RELEASE_0_2 = 'cb5b450030890d99026a2831e63e62ee348b0669';
-
-test.skipIf(!hasCommit(RELEASE_0_2)).for([PREVIOUS_COMMIT, RELEASE_0_2])(
-  'groups, queues, moves, users and devices go on through a rolling upgrade from %s',
+test.skipIf(!hasCommit(PREVIOUS_COMMIT))(
+  'groups, queues, moves, users and devices go on through a rolling upgrade ',
   { timeout: 400_000 },
-  async (commit) => {
-    const previous = earlierVersion(commit);
+  async () => {
+    const previous = earlierVersion(PREVIOUS_COMMIT);
     onTestFinished(() => previous.remove());
     const settings = { ...LONG_TIMEOUTS, ...LONG_SESSIONS, ...OPTIONAL_LOGINS };
     const cluster = await TestCluster.create({ ...WITH_MQTT, settings });

@@ -5,7 +5,7 @@ import * as library from '@relevo/streams';
 import { startCluster } from '@relevo/testing';
 import { afterAll, beforeAll, describe, expect, onTestFinished, test } from 'vitest';
 import { until } from '../../lib/wait.ts';
-import { earlierVersion, hasCommit } from '../../upgrade/earlier-version.ts';
+import { earlierWriter, hasCommit } from '../../upgrade/earlier-version.ts';
 
 const RELEASE = 'c9d8120b9';
 const json = { value: client.serializers.json() };
@@ -17,7 +17,7 @@ describe.skipIf(!hasCommit(RELEASE))('an application of the last release', () =>
   const releases = { old: undefined, new: { ...client, ...library } };
 
   beforeAll(async () => {
-    earlier = earlierVersion(RELEASE);
+    earlier = earlierWriter(RELEASE);
     const load = (name) => import(join(earlier.folder, 'packages', name, 'dist/index.js'));
     releases.old = { ...(await load('client')), ...(await load('streams')) };
     cluster = await startCluster({ brokers: 1 });

@@ -7,7 +7,7 @@ import { Relevo, serializers } from '@relevo/client';
 import { startCluster } from '@relevo/testing';
 import { afterAll, beforeAll, expect, onTestFinished, test } from 'vitest';
 import { until } from '../../lib/wait.ts';
-import { earlierVersion, hasCommit } from '../../upgrade/earlier-version.ts';
+import { earlierWriter, hasCommit } from '../../upgrade/earlier-version.ts';
 
 const RELEASE = '245b8e30';
 const APP = join(import.meta.dirname, '../../upgrade/streams-app.mjs');
@@ -33,7 +33,7 @@ let earlier;
 let relevo: Relevo;
 
 beforeAll(async () => {
-  earlier = earlierVersion(RELEASE);
+  earlier = earlierWriter(RELEASE);
   copyFileSync(APP, join(earlier.folder, 'app.mjs'));
   cluster = await startCluster({ brokers: 1 });
   relevo = await Relevo.connect({ bootstrap: cluster.bootstrap, logLevel: 'silent' });

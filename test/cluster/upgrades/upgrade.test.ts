@@ -15,7 +15,7 @@ test('a node that does not support what the cluster uses exits with one line', a
     const broker = cluster.broker(3);
     await broker.stop();
     const before = readFileSync(broker.logFile, 'utf8').length;
-    appendFileSync(broker.configFile, '\nmetadata.version.max: 0\n');
+    appendFileSync(broker.configFile, '\nmetadata.version.max: 22\n');
     broker.start();
     expect(await broker.exited()).toBe(78);
     const said = readFileSync(broker.logFile, 'utf8').slice(before).split('\n');

@@ -2,7 +2,7 @@
 import assert from 'node:assert/strict';
 import { join } from 'node:path';
 import { ROOT } from '../../lib/paths.ts';
-import { LOWER_LEVEL_COMMIT } from '../../upgrade/earlier-version.ts';
+import { PREVIOUS_COMMIT } from '../../upgrade/earlier-version.ts';
 import {
   eventually,
   isReady,
@@ -74,7 +74,7 @@ export async function upgrade(releases: Releases): Promise<void> {
     'archive',
     '-o',
     chart,
-    `${LOWER_LEVEL_COMMIT}:deploy/kubernetes`,
+    `${PREVIOUS_COMMIT}:deploy/kubernetes`,
     'relevo',
   );
   await release.install({ image: previous }, chart);

@@ -9,7 +9,13 @@ refuse() {
   echo "If this was a rollback, unlock the release: kubectl -n $NAMESPACE delete secret -l owner=helm,name=$RELEASE,status=pending-rollback"
   exit 1
 }
+refuse_if_too_low() {
+  if [ "$1" -lt 22 ] && ! supports "$1"; then
+    refuse "The cluster is held at metadata.version $1, and this image rolls only from 22. First upgrade with the chart and the image of 0.5, and with --set upgrade.metadataVersion=22."
+  fi
+}
 
+refuse_if_too_low "${LIMIT:-22}"
 if [ -n "$LIMIT" ] && ! supports "$LIMIT"; then
   refuse "This image does not support metadata.version $LIMIT: use a newer one, or lower upgrade.metadataVersion."
 fi
@@ -25,6 +31,7 @@ if ! status=$(relevo cluster status --json); then
 fi
 level=$(printf %s "$status" |
   node -p 'String(JSON.parse(fs.readFileSync(0)).features?.find(({ name }) => name === "metadata.version")?.level ?? 0)')
+refuse_if_too_low "$level"
 if ! supports "$level"; then
   refuse "The cluster uses metadata.version $level, which this image does not support: use a newer one."
 fi

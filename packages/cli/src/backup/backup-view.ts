@@ -26,7 +26,7 @@ export function backupStatusText(
   const problemLines = problems.map((problem) => `${style.red('problem')}: ${problem}`).join('\n');
   if (store === '')
     return paragraphs(
-      'this cluster has no store: it needs archive.store on all nodes, and metadata.version 13',
+      'this cluster has no store: it needs archive.store on all nodes',
       problemLines,
     );
   const summary =

@@ -1,6 +1,6 @@
 /** `relevo backup`: status, list, create, verify, restore and reset. */
 import { Command, Option } from 'commander';
-import type { Admin, PointRestoreOptions, RemoteOnlyRecords } from '@relevo/client';
+import type { Admin, PointRestoreOptions } from '@relevo/client';
 import {
   loadedText,
   remoteOnlyRecordLossesText,
@@ -253,12 +253,7 @@ async function reset(
   const { connect, out } = context;
   const { backups } = (await connect()).admin;
   const { points, store } = await backups.status();
-  const losses = await backups.planReset().catch((error: unknown): readonly RemoteOnlyRecords[] => {
-    // Older brokers cannot list the records that `backup reset` would lose. It is safe to assume
-    // none, because without --accept-loss they refuse a reset that would lose any.
-    if (explainError(error).code === 'UNSUPPORTED_VERSION' && store && !acceptLoss) return [];
-    throw error;
-  });
+  const losses = await backups.planReset();
   if (!out.json && losses.length > 0)
     out.result({ losses }, (shown) => `${remoteOnlyRecordLossesText(shown.losses, out.style)}\n`);
   const done = execute ? await backups.reset({ acceptLoss }) : {};

@@ -112,9 +112,6 @@ const brokersTable = (answers: readonly Answer[], style: TerminalStyle): string 
 
 function whyMissing(asked: Answer): string {
   if (asked.answer !== undefined) return '';
-  if (asked.error.status === 'UNIMPLEMENTED') {
-    return 'this broker runs an older version that does not report sizes; upgrade it';
-  }
   return `no answer from ${asked.address}: ${asked.error.message}`;
 }
 

@@ -80,8 +80,7 @@ function judgeService(
 ): DoctorFinding {
   const { address, service, answerers } = facts;
   if (service === undefined) return okFinding('service', address, 'not checked');
-  if (service.kind === 'older' || service.kind === 'restricted')
-    return judgeUndescribed(given, service.kind, severity);
+  if (service.kind === 'restricted') return judgeUndescribed(given, severity);
   if (service.kind !== 'relevo') {
     const [found, change] = [unexpectedServiceText(service), unexpectedServiceAdvice(service)];
     return problemFinding(severity, 'service', address, { found, change });
@@ -111,7 +110,6 @@ function judgeService(
 
 function judgeUndescribed(
   { address, metadata, refusal }: BootstrapBrokerClusterReport,
-  kind: 'older' | 'restricted',
   severity: Severity,
 ): DoctorFinding {
   if (metadata === undefined) {
@@ -121,15 +119,10 @@ function judgeUndescribed(
       change: 'see the log of that broker',
     });
   }
-  if (kind === 'restricted') {
-    const skipped =
-      'nodes, certificates and hidden topics are not checked without the rights of "acl allow --monitor"';
-    return okFinding('service', address, `a broker of cluster ${metadata.clusterId}; ${skipped}`);
-  }
-  const found =
-    'a Relevo broker answers, but it is older than this program and does not report its id';
-  const change = 'upgrade the broker; until then some checks are skipped';
-  return problemFinding('warn', 'service', address, { found, change });
+
+  const skipped =
+    'nodes, certificates and hidden topics are not checked without the rights of "acl allow --monitor"';
+  return okFinding('service', address, `a broker of cluster ${metadata.clusterId}; ${skipped}`);
 }
 
 const nodeText = ({ nodeId, roles }: NodeDescription): string =>
@@ -406,7 +399,7 @@ function betterBeginning(
 const leadsTo = (facts: DoctorClusterFacts, address: string, nodeId: number): boolean => {
   const looked = facts.addresses.get(address);
   if (!isRelevoNode(looked?.service)) return false;
-  return looked?.service?.kind === 'older' || answeringIds(looked).every((id) => id === nodeId);
+  return answeringIds(looked).every((id) => id === nodeId);
 };
 
 /** Formats a value for the setting `advertised.grpc`, with the address of `listener` replaced by `address`. */

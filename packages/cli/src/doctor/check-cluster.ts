@@ -335,7 +335,7 @@ function goneBrokers(
   return brokers
     .filter(({ id, fenced, address }) => {
       const look = facts.addresses.get(address);
-      const isUnnamed = look?.service?.kind === 'older' || look?.service?.kind === 'restricted';
+      const isUnnamed = look?.service?.kind === 'restricted';
       return !fenced && look !== undefined && !isUnnamed && !answering.has(id);
     })
     .map(({ id }) => id)

@@ -7,12 +7,8 @@ import { isLoopback } from './troubles.ts';
 
 // --------------------------------------------------------------------------------------- listeners
 
-/** Returns the nodes that report their listeners and how they authenticate peers. Older versions do not. */
-const reportingNodes = (facts: DoctorClusterFacts): readonly DoctorReachedNode[] =>
-  nodesReachedByDoctor(facts).filter(({ node }) => node.membership !== '');
-
 export function diagnoseListeners(facts: DoctorClusterFacts): DoctorFinding[] {
-  const nodes = reportingNodes(facts);
+  const nodes = nodesReachedByDoctor(facts);
   if (nodes.length === 0) return [];
   const findings = nodes.flatMap(({ node }) => [
     ...missingListener(node),
@@ -62,7 +58,7 @@ function wideListener(node: NodeDescription): DoctorFinding[] {
 // ------------------------------------------------------------------------------------------ secret
 
 export function diagnoseClusterSecret(facts: DoctorClusterFacts): DoctorFinding[] {
-  const nodes = reportingNodes(facts);
+  const nodes = nodesReachedByDoctor(facts);
   if (nodes.length === 0) return [];
   const open = nodes.filter(({ node }) => node.membership === 'none');
   const auto = nodes.filter(({ node }) => node.membership === 'auto');

@@ -85,15 +85,11 @@ function judgeBroker({ id, fenced }: BrokerMetadata, unready: string | undefined
 
 export function diagnoseNodeVersions(facts: DoctorClusterFacts): DoctorFinding[] {
   const nodes = nodesReachedByDoctor(facts);
-  const older = [...facts.addresses.values()].filter(({ service }) => service?.kind === 'older');
-  const byVersion = new Map<string, string[]>();
-  const count = (version: string, who: string): void => {
-    byVersion.set(version, [...(byVersion.get(version) ?? []), who]);
-  };
-  for (const { node } of nodes) count(node.version, String(node.nodeId));
-  for (const { address } of older) count('older', address);
+  const byVersion = Map.groupBy(nodes, ({ node }) => node.version);
   if (byVersion.size === 0) return [];
-  const told = [...byVersion].map(([version, who]) => `${version} (${who.join(', ')})`).join(', ');
+  const told = [...byVersion]
+    .map(([version, who]) => `${version} (${who.map(({ node }) => node.nodeId).join(', ')})`)
+    .join(', ');
   const found = `brokers ${told}; this program ${facts.version}`;
   if (byVersion.size > 1) {
     const change = 'finish the rolling upgrade: bring all brokers to the same version';

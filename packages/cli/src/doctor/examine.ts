@@ -175,8 +175,7 @@ class FactCollector {
         archive,
         mirrors: mirrors.answer?.mirrors,
         frozenTopics: mirrors.answer?.frozenTopics,
-        mirrorsFailure:
-          mirrors.error?.status === 'UNIMPLEMENTED' ? undefined : mirrors.error?.message,
+        mirrorsFailure: mirrors.error?.message,
         zones,
         defaults,
         deadLetterRights: rights.answer?.queues,
@@ -195,7 +194,6 @@ class FactCollector {
       2 * DOCTOR_RPC_TIMEOUT_MS,
     );
     if (answer !== undefined) return { status: answer, atMs: Date.now() };
-    if (error?.status === 'UNIMPLEMENTED') return undefined;
     return { failure: `its state is unknown: ${error?.message}`, atMs: Date.now() };
   }
 
@@ -362,12 +360,6 @@ class FactCollector {
     const { error } = asked;
     const guarded = error && guardedService(error);
     if (guarded !== undefined) return { service: guarded, samples: [] };
-    if (error?.status === 'UNIMPLEMENTED') {
-      const request = getMetadataRequest({ topics: [] });
-      const metadata = await this.#ask(channel, MetadataService.getMetadata, request);
-      const isRelevo = metadata.answer !== undefined || metadata.error?.code !== undefined;
-      if (isRelevo) return { service: { kind: 'older' }, samples: [] };
-    }
     const ended = error !== undefined && error.status === 'UNIMPLEMENTED';
     const said = ended && !/HTTP status/i.test(error.message) ? error.message : undefined;
     const service =

@@ -69,7 +69,7 @@ export function connectionAdvice({ host, port, endpoints }: AddressProbeResults)
 export const isRelevoNode = (
   service: DetectedService | undefined,
 ): service is Exclude<DetectedService, UnexpectedService> =>
-  service?.kind === 'relevo' || service?.kind === 'older' || service?.kind === 'restricted';
+  service?.kind === 'relevo' || service?.kind === 'restricted';
 
 /** Describes, for the user, the service that was found on a port instead of a usable Relevo node. */
 export function unexpectedServiceText(stranger: UnexpectedService): string {

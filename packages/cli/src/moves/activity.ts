@@ -1,6 +1,5 @@
 /** The running and suggested replica reassignments, for `cluster status` and `doctor`. */
 import { errorMessageOf } from '@relevo/base/errors';
-import { RpcError } from '@relevo/base/ports';
 import type { ListedMoves, MovePlan } from '@relevo/client';
 import {
   decommissionLines,
@@ -20,7 +19,7 @@ export interface ReplicaMoveActivity {
 const isIdle = ({ moves, waiting, decommissions, rebalancing }: ListedMoves): boolean =>
   moves.length + waiting + decommissions.length === 0 && !rebalancing;
 
-/** Fetches running and suggested moves, and never rejects. The result is empty if the cluster is too old. */
+/** Fetches running and suggested moves, and never rejects.  */
 export async function fetchMoveActivity(ask: {
   readonly list: () => Promise<ListedMoves>;
   readonly plan: () => Promise<MovePlan>;
@@ -31,18 +30,12 @@ export async function fetchMoveActivity(ask: {
     const maySuggest = listed.balancerMode === 'suggest' && isIdle(listed);
     return maySuggest ? { listed, suggestion: await ask.plan() } : { listed };
   } catch (error) {
-    if (isTooOld(error)) return {};
     if (listed !== undefined && codeOf(error) === 'CLUSTER_AUTHORIZATION_FAILED') return { listed };
     return listed === undefined
       ? { failure: `the moves are not known: ${errorMessageOf(error)}` }
       : { listed, failure: `the balancer's suggestion is not known: ${errorMessageOf(error)}` };
   }
 }
-
-/** Whether an error of the SDK or of a direct gRPC call says that the cluster is too old for the request. */
-const isTooOld = (error: unknown): boolean =>
-  (error instanceof RpcError && error.status === 'UNIMPLEMENTED') ||
-  codeOf(error) === 'UNSUPPORTED_VERSION';
 
 const codeOf = (error: unknown): unknown =>
   error instanceof Error && 'code' in error ? error.code : undefined;

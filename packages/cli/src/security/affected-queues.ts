@@ -14,8 +14,7 @@ export async function trackDeadLetterAclChanges(
   security: SecurityAdmin,
 ): Promise<(rules?: readonly Acl[]) => Promise<DeadLetterRight[]>> {
   const list = async (): Promise<readonly DeadLetterRight[]> => {
-    // Ignore errors: older brokers lack this call, and the caller may just have revoked its own
-    // right to make it.
+    // Ignore errors: the caller may just have revoked its own right to make this call.
     const [asked] = await Promise.allSettled([security.deadLetterRights()]);
     return asked.status === 'fulfilled' ? asked.value : [];
   };

@@ -23,8 +23,6 @@ interface HandOversDeps
 }
 
 export class JobLockFailoverManager {
-  /** Whether a leader has said that the cluster takes claims. */
-  areSupported = false;
   readonly #topics: readonly string[];
   readonly #deps: HandOversDeps;
   /** By the name of the partition. */
@@ -49,23 +47,12 @@ export class JobLockFailoverManager {
 
   /** Whether a job comes from a leader that is known to be replaced. It cannot be claimed, so it must not start. */
   isFromReplacedLeader(job: HeldJob): boolean {
-    return this.areSupported && job.leaderEpoch < (this.#leaderOf(job)?.leaderEpoch ?? -1);
+    return job.leaderEpoch < (this.#leaderOf(job)?.leaderEpoch ?? -1);
   }
 
   leadersChanged(leaders: readonly (readonly LeaderAddressAndEpoch[])[]): void {
     const before = this.#leaders;
     this.#leaders = leaders;
-    if (!this.areSupported) {
-      for (const link of this.#deps.links) {
-        link.loseJobsSoon((job) => {
-          const now = this.#leaderOf(job);
-          return (
-            now !== undefined && now.leaderEpoch > job.leaderEpoch && now.address !== link.address
-          );
-        });
-      }
-      return;
-    }
     const oldEpochs = new Map<string, number>();
     this.#topics.forEach((topicName, topic) =>
       leaders[topic]?.forEach(({ leaderEpoch }, partition) => {

@@ -75,11 +75,6 @@ const SLOW_ANSWER_MS = 500;
 const START_WITHIN_MS = 200;
 /** How long a non-urgent acknowledgement waits, so that it can be sent with others. */
 const LINGER_MS = 60;
-/**
- * In a cluster that takes no claims, running jobs get this long after a leader change to finish and
- * be acknowledged at the old leader. The old leader keeps accepting acknowledgements for about twice this time.
- */
-const HAND_OVER_MS = 250;
 const HEARTBEAT = {
   open: undefined,
   credits: [],
@@ -138,8 +133,6 @@ export class QueueLeaderLink implements JobAcknowledgementChannel {
   readonly #unsentClaims: HeldJobsReclaimRequest[] = [];
   readonly #claims = new Map<number, OnAnswer>();
   #lastClaim = 0;
-  /** Whether the leader has said that jobs can be claimed and postponed in this cluster. */
-  #supportsClaims = false;
   #state: 'active' | 'retired' | 'leaving' | 'closed' = 'active';
   #stream: RpcStreamSender<WorkerToQueueLeaderRequest> | undefined;
   /** The leader has answered on the current stream. */
@@ -207,7 +200,6 @@ export class QueueLeaderLink implements JobAcknowledgementChannel {
       done?.({ code: 'INVALID_RECORD_STATE', message: job.ended });
       return;
     }
-    if (action.case === 'postpone' && !this.#supportsClaims) return done?.(CANNOT_POSTPONE);
     if (action.case === 'renew') {
       const { leaderEpoch } = job;
       const renewed: AcknowledgementCallback = (failure) => {
@@ -286,13 +278,6 @@ export class QueueLeaderLink implements JobAcknowledgementChannel {
     if (job.ended === undefined) this.#held.add(job);
     for (const entry of entries) this.#pending.add(entry);
     this.#sendSoon();
-  }
-
-  /** Handles a leader change without claims. If the old leader still answers, its jobs get `HAND_OVER_MS` to finish. */
-  loseJobsSoon(isReplaced: (job: HeldJob) => boolean): void {
-    if (!this.#hasResponse) return this.loseJobs(isReplaced, NEW_LEADER);
-    const untilMs = this.#deps.clock.monotonicMs() + HAND_OVER_MS;
-    for (const job of this.#held) if (isReplaced(job)) job.handOverMs ??= untilMs;
   }
 
   /** Cancels the stream without releasing its jobs. The leader releases them after its disconnect grace period. */
@@ -402,8 +387,7 @@ export class QueueLeaderLink implements JobAcknowledgementChannel {
     // must leave before the lease is renewed.
     if (response.leaders?.length) this.#events.onLeaders(response.leaders);
     this.#lease.renew(response.clockMs);
-    this.#supportsClaims = response.takesClaims === true;
-    this.#pending.retryForMs = this.#supportsClaims ? this.leaseMs : 0;
+    this.#pending.retryForMs = this.leaseMs;
     const nowMs = this.#deps.clock.monotonicMs();
     if (response.cancelled?.length) this.#onEndedCancelled(response.cancelled, response.lost);
     for (const outcome of response.outcomes) this.#pending.answered(outcome, nowMs);
@@ -440,7 +424,7 @@ export class QueueLeaderLink implements JobAcknowledgementChannel {
 
   /** Marks the cancelled jobs whose last acknowledgement is in flight, so that its outcome is not taken for a failure of the job. */
   #onEndedCancelled(cancelled: readonly CancelledJob[], lost: readonly CancelledJob[] = []): void {
-    // For older workers, the leader also lists lost jobs as cancelled.
+    // The leader also lists lost jobs as cancelled.
     const [isCancelled, isLost] = [isAmong(cancelled), isAmong(lost)];
     for (const job of this.#pending.sentJobs())
       if (job.ended !== undefined && isCancelled(job) && !isLost(job)) job.isCancelled = true;
@@ -617,11 +601,6 @@ function isAmong(jobs: readonly CancelledJob[]): (job: HeldJob) => boolean {
 
 const isNotLeader = ({ error }: JobAcknowledgementResult): boolean =>
   error === ERROR_CODE_TABLE.NOT_LEADER_OR_FOLLOWER.number;
-
-const CANNOT_POSTPONE: AcknowledgementFailure = {
-  code: 'UNSUPPORTED_VERSION',
-  message: 'postponing a job needs metadata.version 20: upgrade all nodes first',
-};
 
 const NEW_LEADER = 'the leader of its partition has changed';
 

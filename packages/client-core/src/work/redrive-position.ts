@@ -7,9 +7,6 @@
  *
  * The first list has runs of offsets, each counted from the end of the run before. The second settles all letters before
  * `end` that pass a filter, so it stays short however many there are. Marks are dropped when the offset passes them.
- *
- * Version 0.1 takes metadata with marks for that of another topic, and would send everything again. So brokers let only
- * a commit with the ";" replace marks. They drop a ";" at the end, which gives the format of 0.1 again.
  */
 import { ApiError } from '@relevo/base/errors';
 import { firstTimeline, timelineIdsOf } from '@relevo/domain/timeline';
@@ -17,7 +14,7 @@ import type { TopicTimeline } from '@relevo/domain/timeline';
 import { deadLetterErrorId } from './dead-letter.ts';
 import type { DeadLetter } from './dead-letter.ts';
 
-export const REDRIVE_MARKS_SEPARATOR = ';';
+const REDRIVE_MARKS_SEPARATOR = ';';
 
 /** Selects dead letters by error: `=ID` matches the error with that id, and `~TEXT` any error containing TEXT. */
 export type DeadLetterErrorFilter = string;

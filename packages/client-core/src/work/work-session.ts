@@ -246,12 +246,11 @@ export class QueueWorkerSession {
     };
     const link: QueueLeaderLink = new QueueLeaderLink({ address, open }, this.#deps, {
       awaitsFailover: () => this.#awaitsFailover,
-      onRules: ({ attemptsMax, takesClaims = false, isUnordered = false, problems }) => {
+      onRules: ({ attemptsMax, isUnordered = false, problems }) => {
         this.#problems.set(link, problems);
         this.attemptsMax = attemptsMax;
         this.#mayPrefetch = attemptsMax !== 1;
-        this.#handOvers.areSupported ||= takesClaims;
-        this.#clusterLeaseMs = takesClaims && isUnordered ? link.leaseMs : 0;
+        this.#clusterLeaseMs = isUnordered ? link.leaseMs : 0;
       },
       onLeaders: (leaders) => this.#owner.onLeaders?.(leaders),
       onJob: (job) => {

@@ -9,7 +9,6 @@
 import { defined } from '@relevo/base/assert';
 import { utf8Encode } from '@relevo/base/bytes';
 import { Fifo } from '@relevo/base/fifo';
-import { RpcError } from '@relevo/base/ports';
 import type { Logger } from '@relevo/base/ports';
 import { DEFAULT_RETRY, backoffMs } from '@relevo/base/retry';
 import { nextTurn } from '@relevo/base/sleep';
@@ -319,7 +318,7 @@ export class DeduplicatedRecordWriter {
         attempt = -1;
         left.forEach((entry, at) => this.#settle(entry, defined(outcomes[at], 'an outcome')));
       } catch (thrown) {
-        const error = errorOf(this.#writer.name, thrown);
+        const error = toRelevoError(this.#writer.name, thrown);
         if (!isRetriable(thrown)) return left.forEach((entry) => this.#refuse(entry, error));
         this.#lastError = error;
         const waitMs = backoffMs(DEFAULT_RETRY, attempt, random);
@@ -428,14 +427,4 @@ function reportJob(
   }
   const replaced = REPLACED_JOB_STATES.find((state) => state === text);
   return replaced && { replaced };
-}
-
-function errorOf(partition: string, cause: unknown): RelevoError {
-  if (!(cause instanceof RpcError)) return toRelevoError(partition, cause);
-  // A broker that knows no `jobId` misses the record's `id`.
-  const lacksNames = cause.code === 'INVALID_REQUEST' && cause.message.includes('needs an id');
-  const lacksIds = cause.status === 'UNIMPLEMENTED' && cause.code === undefined;
-  if (!lacksNames && !lacksIds) return toRelevoError(partition, cause);
-  const message = `a broker runs a version without ${lacksIds ? 'record ids' : 'jobId'}: upgrade all nodes first`;
-  return new RelevoError('UNSUPPORTED_VERSION', message, { cause });
 }

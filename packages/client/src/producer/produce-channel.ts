@@ -195,12 +195,8 @@ export class ProduceChannel {
     const waitMs = attempt === 0 ? 0 : backoffMs(CLIENT_STREAM_RETRY, attempt - 1, random);
     this.#pause(waitMs);
     if (attempt > 0) this.#options.onTrouble();
-    // Older brokers fail the whole stream if one request is too large. Assume it was the largest.
-    const isRefused = error?.code === 'MESSAGE_TOO_LARGE';
-    const [largest] = isRefused ? broken.toSorted((a, b) => b.bytes - a.bytes) : [];
     for (const sent of broken) {
-      if (sent === largest) sent.user.onAnswer(sent.attempt, tooLargeFor(address, sent.bytes));
-      else if (error !== undefined && isAuthenticationFailure(error))
+      if (error !== undefined && isAuthenticationFailure(error))
         sent.user.onAnswer(sent.attempt, loginRefusal(error));
       else sent.user.onBroken(sent.attempt);
     }
@@ -245,13 +241,6 @@ export class ProduceChannel {
     });
   }
 }
-
-const tooLargeFor = (address: string, bytes: number): ProduceResponse =>
-  produceResponse({
-    error: ERROR_CODE_TABLE.MESSAGE_TOO_LARGE.number,
-    message: `the batch has ${bytes} bytes, which is too much for the broker at ${address}: upgrade all nodes, or send smaller batches`,
-    notWritten: true,
-  });
 
 const loginRefusal = ({ message }: RpcError): ProduceResponse =>
   produceResponse({

@@ -1,5 +1,4 @@
 /** `admin.queues`: manages queues, and looks up the status of their jobs. */
-import { RpcError } from '@relevo/base/ports';
 import { backoffMs } from '@relevo/base/retry';
 import type { RetryPolicy } from '@relevo/base/retry';
 import { RedriveTargetTopicGuard } from '@relevo/client-core/work/redrive-target-topic-guard';
@@ -7,7 +6,7 @@ import { LISTABLE_JOB_STATES } from '@relevo/domain/queue-headers';
 import { QueueAdminService as methods } from '@relevo/rpc/gen/client/queue-admin';
 import type { GetJobRequest, QueueJobStatus } from '@relevo/rpc/gen/client/queue-admin';
 import { SecurityService, checkRightsRequest } from '@relevo/rpc/gen/client/security';
-import { RelevoError } from '@relevo/client-connection/errors';
+import { RelevoError, olderBrokerError } from '@relevo/client-connection/errors';
 import {
   checkFunction,
   checkOptionalObjectHasMethods,
@@ -19,7 +18,6 @@ import {
   checkedInteger,
 } from '@relevo/client-connection/options';
 import { sleepUnlessAborted } from '@relevo/client-connection/waiting';
-import { throwIfBrokerTooOld } from '../admin-rpc-caller.ts';
 import {
   checkAdminCallOptions,
   checkTopicConfigOption,
@@ -248,9 +246,7 @@ export class QueuesAdmin {
       ? await this.job(group, receipt, options)
       : asked;
     const request = { group, topic, partition, offset, jobId: undefined };
-    const copy = await this.#call(methods.retryJob, request, what, options).catch(
-      (error: unknown) => throwIfBrokerTooOld(error, 'retry a job'),
-    );
+    const copy = await this.#call(methods.retryJob, request, what, options);
     return { topic, ...copy };
   }
 
@@ -357,15 +353,11 @@ export class QueuesAdmin {
           `peeking at queue "${group}"`,
           options,
         );
-        if (!canSelect && (state ?? after) !== undefined) {
-          const message =
-            'a broker cannot list jobs with `state` or `after`: upgrade all nodes first';
-          throw new RelevoError('UNSUPPORTED_VERSION', message);
-        }
+        if (!canSelect) throw olderBrokerError(`peeking at queue "${group}"`);
         const statuses = jobs.map((job) => statusOf(topic, partition, job));
         const { found, endOffset } = await withJobRecords(this.#deps, statuses, reading);
         peeked.push(...found.slice(0, limit - peeked.length));
-        const last = canSelect ? jobs[wanted - 1] : undefined;
+        const last = jobs[wanted - 1];
         fromOffset = last && last.offset < endOffset ? last.offset + 1 : undefined;
       }
     }
@@ -407,20 +399,9 @@ export class QueuesAdmin {
 
   async #enforcesAcls(options: AdminCallOptions): Promise<boolean> {
     const what = 'asking whether ACLs are enforced';
-    try {
-      const { mode } = await this.#call(
-        SecurityService.checkRights,
-        checkRightsRequest({}),
-        what,
-        options,
-      );
-      return mode === 'enforce';
-    } catch (error) {
-      // Brokers too old to support ACLs answer UNIMPLEMENTED, so nothing is enforced there.
-      const cause = error instanceof RelevoError && error.cause;
-      if (cause instanceof RpcError && cause.status === 'UNIMPLEMENTED') return false;
-      throw error;
-    }
+    const request = checkRightsRequest({});
+    const { mode } = await this.#call(SecurityService.checkRights, request, what, options);
+    return mode === 'enforce';
   }
 }
 

@@ -4,7 +4,6 @@
  * The queue is told where the copies are, before and after the commit (see the brokers' `retried-job-copy-tracker.ts`).
  */
 import { BATCH_BYTES_MAX } from '@relevo/base/limits';
-import { RpcError } from '@relevo/base/ports';
 import { jobCopyHeaders } from '@relevo/client-core/work/job-copy';
 import type { JobCopyOffsetLink, FailedRecord } from '@relevo/client-core/work/job-copy';
 import { redriveTransactionalAndGroupId } from '@relevo/client-core/work/redrive-id';
@@ -149,13 +148,7 @@ export class RedriveWriter {
     const request = { group: this.#queue, links, isCommitted };
     const what = `telling queue "${this.#queue}" where the copies of its jobs are`;
     const options = { timeoutMs: this.#timeoutMs, signal: this.#signal };
-    try {
-      await this.#deps.call(QueueAdminService.linkCopies, request, what, options);
-    } catch (error) {
-      // Older brokers keep no links.
-      const cause = error instanceof RelevoError && error.cause;
-      if (!(cause instanceof RpcError && cause.status === 'UNIMPLEMENTED')) throw error;
-    }
+    await this.#deps.call(QueueAdminService.linkCopies, request, what, options);
   }
 
   async #isCompacted(topic: string): Promise<boolean> {

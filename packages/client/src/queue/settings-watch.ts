@@ -1,6 +1,5 @@
 /** Warns when the stored settings of a queue are not what a worker's code implies, or do not fit its topics. */
 import type { Logger } from '@relevo/base/ports';
-import { MULTI_TOPIC_KEY_ORDER_WARNING } from '@relevo/domain/queue-headers';
 import type { JoinQueueResponse } from '@relevo/rpc/gen/client/queues';
 import type { QueueWorkerSettings } from './queue-options.ts';
 
@@ -19,14 +18,9 @@ export class QueueSettingsMismatchWarner {
     worker: QueueWorkerSettings,
     answer: Pick<JoinQueueResponse, 'settings' | 'warnings'>,
   ): void {
-    const { group, topics, settings } = worker;
+    const { group, topics } = worker;
     if (answer.settings.length > 0) this.#stored = answer.settings;
-    // Older brokers send no warnings, so the worker's own options are checked here too.
-    const isMixed = settings.get('share.ordering') === 'key' && topics.length > 1;
-    const warnings = new Set([
-      ...answer.warnings,
-      ...(isMixed ? [MULTI_TOPIC_KEY_ORDER_WARNING] : []),
-    ]);
+    const warnings = new Set(answer.warnings);
     for (const text of warnings)
       if (!this.#warnings.includes(text)) this.#logger.warn(text, { group, topics: [...topics] });
     this.#warnings = [...warnings];

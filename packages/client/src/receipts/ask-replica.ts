@@ -43,11 +43,7 @@ export async function verifyWriteReceiptsOnReplica(
     return found;
   } catch (error) {
     if (!(error instanceof RpcError)) throw error;
-    return giveUp(
-      error.status === 'UNIMPLEMENTED'
-        ? 'this broker runs an older version that cannot verify receipts: upgrade it'
-        : `asking ${address} failed: ${errorMessageOf(error)}`,
-    );
+    return giveUp(`asking ${address} failed: ${errorMessageOf(error)}`);
   }
 }
 

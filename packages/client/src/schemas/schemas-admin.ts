@@ -17,7 +17,6 @@ import {
   checkedString,
   checkedInteger,
 } from '@relevo/client-connection/options';
-import { throwIfBrokerTooOld } from '../admin-rpc-caller.ts';
 import type { AdminRpcCaller } from '../admin-rpc-caller.ts';
 import { checkAdminCallOptions, checkTopicNameIsString } from '../admin-options.ts';
 import type { AdminCallOptions } from '../admin-options.ts';
@@ -95,7 +94,7 @@ export class SchemasAdmin {
     const what = `registering a schema in subject "${schema.subject}"`;
     // Do not wait for a controller: registering a known schema needs none.
     const add = (): Promise<SubjectVersion> =>
-      this.#calls.anywhere(methods.registerSchema, request, what, schema).catch(explain);
+      this.#calls.anywhere(methods.registerSchema, request, what, schema);
     if (!isDefinition(request)) return add();
     const known = await undefinedIfNotFound(this.#find(request, schema));
     if (known === undefined) return add();
@@ -132,9 +131,13 @@ export class SchemasAdmin {
       const { version } = await this.get({ ...query, version: 0, deleted: permanent });
       return this.delete({ ...deletion, version });
     }
-    const answer = await this.#calls
-      .change(methods.deleteVersions, request, what, deletion, 'RESOURCE_NOT_FOUND')
-      .catch(explain);
+    const answer = await this.#calls.change(
+      methods.deleteVersions,
+      request,
+      what,
+      deletion,
+      'RESOURCE_NOT_FOUND',
+    );
     return answer?.versions ?? [];
   }
 
@@ -153,7 +156,7 @@ export class SchemasAdmin {
   async alter(change: SubjectChange): Promise<SubjectSettings> {
     const request = checked('alter', change, wire.alterSubjectSettingsRequest);
     const what = 'changing subject settings';
-    return this.#calls.call(methods.alterSubjectSettings, request, what, change).catch(explain);
+    return this.#calls.call(methods.alterSubjectSettings, request, what, change);
   }
 
   /** Lists the producers that have sent records that failed the topic's schema validation. */
@@ -195,7 +198,7 @@ export class SchemasAdmin {
     return { version: await exact, isRenewable: false };
   }
 
-  readonly #read: GroupsAdminRpcCall = (...args) => this.#calls.read(...args).catch(explain);
+  readonly #read: GroupsAdminRpcCall = (...args) => this.#calls.read(...args);
 }
 
 export const undefinedIfNotFound = <Found>(call: Promise<Found>): Promise<Found | undefined> =>
@@ -209,8 +212,6 @@ const isDefinition = (schema: wire.NewSchema): boolean =>
   schema.type === 'JSON' &&
   isLibraryGeneratedJsonSchema(schema.text) &&
   !(schema.id || schema.version || schema.metadata || schema.ruleSet || schema.references[0]);
-
-const explain = (error: unknown): never => throwIfBrokerTooOld(error, 'keep schemas');
 
 /** Builds a gRPC request from the options. Each option must have the name and type of one of its fields. */
 function checked<Request extends object>(

@@ -1,5 +1,6 @@
 /** The defaults that a queue gets from its first worker, and the settings that they leave alone. */
-import { expect, test } from 'vitest';
+import { QueueSettingsService } from '@relevo/queues/services/queue-settings-service';
+import { expect, test, vi } from 'vitest';
 import { queueScenario } from './queue-world.ts';
 import type { QueueWorld } from './queue-world.ts';
 
@@ -48,17 +49,17 @@ test.for([
   [{}, ['30', '100', '300000']],
   [{ [ATTEMPTS]: 12, [INITIAL]: 60_000 }, ['12', '60000', '3600000']],
 ] as const)('a queue in use with %o gets the defaults, but no shorter waits', ([set, expected]) =>
-  queueScenario(
-    async (scene) => {
-      await scene.write(1);
-      scene.work(await scene.worker('a'));
-      await scene.untilStarted(1);
-      await scene.queues.alter({ group: 'crew', unset: [ATTEMPTS, INITIAL, MAX] });
-      expect(await retryOf(scene)).toEqual(['5', '0', '3600000']);
-      await scene.queues.alter({ group: 'crew', set: { 'share.paused': false, ...set } });
-      expect(await afterJoin(scene)).toEqual(expected);
-    },
-    1,
-    { 'metadata.version.max': '21' },
-  )(),
+  queueScenario(async (scene) => {
+    // The queue is from 0.4, which stored no defaults for retries.
+    const defaults = vi
+      .spyOn(QueueSettingsService.prototype, 'defaults', 'get')
+      .mockReturnValue(new Map([['share.auto.offset.reset', 'earliest']]));
+    await scene.write(1);
+    scene.work(await scene.worker('a'));
+    await scene.untilStarted(1);
+    defaults.mockRestore();
+    expect(await retryOf(scene)).toEqual(['5', '0', '3600000']);
+    await scene.queues.alter({ group: 'crew', set: { 'share.paused': false, ...set } });
+    expect(await afterJoin(scene)).toEqual(expected);
+  }, 1)(),
 );

@@ -354,15 +354,3 @@ test(
     expect(await valuesOf(scene)).toEqual(['first']);
   }),
 );
-
-test(
-  'names wait for the upgrade',
-  queueScenario(
-    async (scene) => {
-      await expect(remind(scene, 'first')).rejects.toThrow('needs metadata.version 22');
-      expect(await outcomeOf(scene.queues.job('crew', anna))).toBe('UNSUPPORTED_VERSION');
-    },
-    1,
-    { 'metadata.version.max': '21' },
-  ),
-);

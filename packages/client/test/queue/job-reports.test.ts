@@ -218,15 +218,3 @@ test.for([
     await expect(scene.worker('b', { retry: { jitter: 50 } })).rejects.toThrow('0 to 1');
   })(),
 );
-
-test(
-  'jitter is refused while a broker may not know it',
-  queueScenario(
-    async (scene) => {
-      const { queue } = await scene.worker('a', { retry: { jitter: 0.5 } });
-      await expect(queue.start()).rejects.toThrow('jitter needs metadata.version 22');
-    },
-    1,
-    { 'metadata.version.max': '21' },
-  ),
-);

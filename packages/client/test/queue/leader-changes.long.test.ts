@@ -293,28 +293,6 @@ test(
 );
 
 test(
-  'below metadata.version 20, a job ends with its leader, and the new calls are refused',
-  queueScenario(
-    async (scene) => {
-      const id = await gather(scene);
-      await scene.write(1);
-      const job = await (await scene.worker('a')).next();
-      for (const refused of [
-        () => job.postpone({ delayMs: 1 }),
-        () => scene.queues.cancel('crew', job),
-        () => scene.queues.failed('crew'),
-      ])
-        await expect(refused()).rejects.toThrow('needs metadata.version 20');
-      await leadAt(scene, id + 1);
-      await scene.world.sleep(600);
-      expect(job.signal.aborted).toBe(true);
-    },
-    3,
-    { 'metadata.version.max': '19' },
-  ),
-);
-
-test(
   'after a restart of the only broker, held jobs come again, except a cancelled one',
   queueScenario(async (scene) => {
     await scene.write(2);

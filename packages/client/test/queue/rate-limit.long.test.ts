@@ -233,19 +233,12 @@ test(
 );
 
 test(
-  'a limit is refused if it is incomplete, or if some broker might ignore it',
-  queueScenario(
-    async (scene) => {
-      const queue = (rateLimit: unknown) =>
-        scene.client.queue({ group: 'crew', topics: ['jobs'], rateLimit: rateLimit as never });
-      expect(() => queue({ max: 1 })).toThrow('max and perMs');
-      expect(() => queue({ max: 1, duration: 5 })).toThrow('did you mean "perMs"');
-      expect(() => queue({ max: 0.5, perMs: 5 })).toThrow('rateLimit.max');
-      await expect(queue({ max: 1, perMs: 5 }).start()).rejects.toThrow(
-        'needs metadata.version 20',
-      );
-    },
-    1,
-    { 'metadata.version.max': '19' },
-  ),
+  'a limit is refused if it is incomplete',
+  queueScenario(async (scene) => {
+    const queue = (rateLimit: unknown) =>
+      scene.client.queue({ group: 'crew', topics: ['jobs'], rateLimit: rateLimit as never });
+    expect(() => queue({ max: 1 })).toThrow('max and perMs');
+    expect(() => queue({ max: 1, duration: 5 })).toThrow('did you mean "perMs"');
+    expect(() => queue({ max: 0.5, perMs: 5 })).toThrow('rateLimit.max');
+  }, 1),
 );

@@ -168,26 +168,6 @@ test(
 );
 
 test(
-  'below their level, a retry and a list by state are refused, and a redrive works',
-  scenario(
-    async (scene) => {
-      const { queues, world } = scene;
-      const receipt = await send(scene);
-      await failFirst(scene, 1, { deadLetterTopic: 'failed' });
-      await queues.waitForJob('crew', receipt);
-      await world.sleep(500);
-      expect(await outcomeOf(queues.retry('crew', receipt))).toBe('UNSUPPORTED_VERSION');
-      expect(await outcomeOf(queues.peek('crew', { state: 'failed' }))).toBe('UNSUPPORTED_VERSION');
-      await queues.redrive('crew');
-      await scene.untilStarted(2);
-      expect(scene.started[1]?.job.origin).toBe('jobs:1:0');
-      expect(await queues.job('crew', receipt)).toMatchObject({ state: 'failed' });
-    },
-    { 'metadata.version.max': '21' },
-  ),
-);
-
-test(
   'jobs are listed by state, with their data, times and errors, page by page',
   scenario(async (scene) => {
     const { queues, world } = scene;

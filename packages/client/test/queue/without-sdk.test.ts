@@ -16,57 +16,48 @@ import { queueScenario } from './queue-world.ts';
 const ACCEPT: JobAcknowledgementAction = { case: 'accept', value: { result: undefined } };
 const subscribe = queueSubscription({ group: 'crew', topics: ['jobs'] });
 
-// From level 7 on only the caller's broker authorizes. Below it, other leaders get the work as a client's.
-test.for([
-  { level: 7, isAnonymous: false },
-  { level: 6, isAnonymous: true },
-])(
-  'one broker delivers the jobs of all leaders within the credit, and confirms each accept (metadata.version $level)',
-  async ({ level, isAnonymous }) => {
-    const asked = new Set<number>();
-    await queueScenario(
-      async (scene) => {
-        await scene.write(20);
-        const { say, stream, ends } = await call(scene, QueuesService.work);
-        const jobs = (await say(workRequest({ subscribe, credit: 15 }))).flatMap(
-          (each) => each.jobs,
-        );
-        expect(jobs).toHaveLength(15);
-        expect((await scene.queues.describe('crew')).workers).toHaveLength(1);
-        const answers = await say(
-          workRequest({
-            credit: 2,
-            acknowledgements: jobs.map(({ id }) => ({ id, action: ACCEPT })),
-          }),
-        );
-        expect(answers.flatMap(({ outcomes }) => outcomes).map(({ error }) => error)).toEqual(
-          jobs.map(() => 0),
-        );
-        expect(answers.flatMap((each) => each.jobs)).toHaveLength(2);
-        stream.end();
-        await scene.world.sleep(300);
-        expect(ends).toEqual(['ok']);
-        expect(await scene.queues.describe('crew')).toMatchObject({
-          workers: [],
-          partitions: [{ held: 0 }, { held: 0 }],
-        });
-        expect(await scene.lag()).toBe(5);
-      },
-      3,
-      {},
-      (broker) => ({
-        features: new Map([['metadata.version', { min: 0, max: level }]]),
-        authorizer: {
-          allows: (_, action) => {
-            if (action === 'read' && broker !== 0) asked.add(broker);
-            return true;
-          },
+// Only the caller's broker authorizes.
+test('one broker delivers the jobs of all leaders within the credit, and confirms each accept ', async () => {
+  const asked = new Set<number>();
+  await queueScenario(
+    async (scene) => {
+      await scene.write(20);
+      const { say, stream, ends } = await call(scene, QueuesService.work);
+      const jobs = (await say(workRequest({ subscribe, credit: 15 }))).flatMap((each) => each.jobs);
+      expect(jobs).toHaveLength(15);
+      expect((await scene.queues.describe('crew')).workers).toHaveLength(1);
+      const answers = await say(
+        workRequest({
+          credit: 2,
+          acknowledgements: jobs.map(({ id }) => ({ id, action: ACCEPT })),
+        }),
+      );
+      expect(answers.flatMap(({ outcomes }) => outcomes).map(({ error }) => error)).toEqual(
+        jobs.map(() => 0),
+      );
+      expect(answers.flatMap((each) => each.jobs)).toHaveLength(2);
+      stream.end();
+      await scene.world.sleep(300);
+      expect(ends).toEqual(['ok']);
+      expect(await scene.queues.describe('crew')).toMatchObject({
+        workers: [],
+        partitions: [{ held: 0 }, { held: 0 }],
+      });
+      expect(await scene.lag()).toBe(5);
+    },
+    3,
+    {},
+    (broker) => ({
+      authorizer: {
+        allows: (_, action) => {
+          if (action === 'read' && broker !== 0) asked.add(broker);
+          return true;
         },
-      }),
-    )();
-    expect(asked.size > 0).toBe(isAnonymous);
-  },
-);
+      },
+    }),
+  )();
+  expect(asked.size).toBe(0);
+});
 
 test(
   'compressed jobs arrive in messages that fit the default limit of gRPC clients',

@@ -22,13 +22,7 @@ import type {
   RestoreFromPoint,
   TopicFromRestorePoint,
 } from '../commands.ts';
-import {
-  KEPT_WORK_LEVEL,
-  METADATA_VERSION,
-  SCHEMA_REGISTRY_FEATURE_LEVEL,
-  supportsTopicFreezeAndTruncate,
-  finalizedFeatureLevel,
-} from '../cluster/features.ts';
+import { KEPT_WORK_LEVEL, METADATA_VERSION, finalizedFeatureLevel } from '../cluster/features.ts';
 import type { ClusterImage, LiveTopic } from '../image.ts';
 import { archivePointerOf } from '../parts/archive.ts';
 import { ALL_BROKERS } from '../parts/broker-settings.ts';
@@ -116,13 +110,13 @@ export function decideRestoreFromPoint(
   const next = Math.max(source.nextProducerId, image.nextProducerId) + passed;
   const archive = {
     ...defined(image.archive, 'the archive of a restore'),
-    firstProducerSerial: supportsTopicFreezeAndTruncate(image) ? next : 0,
+    firstProducerSerial: next,
   };
   const level = finalizedFeatureLevel(image.features, METADATA_VERSION);
   const restoringFrom = level >= KEPT_WORK_LEVEL ? restored.restoredFrom : undefined;
   const last = Math.min(source.lastSchemaId + SCHEMA_IDS_PASSED, SCHEMA_ID_MAX);
   return inEntries([
-    level >= SCHEMA_REGISTRY_FEATURE_LEVEL ? [{ kind: 'schemaIds', last }] : [],
+    [{ kind: 'schemaIds', last }],
     [
       { kind: 'producerIds', next: producerId(next) },
       { ...archive, restoringFrom },
@@ -417,7 +411,7 @@ function topicRecords(
   // A restored topic normally gets a new timeline (history id), because its offsets will be reused
   // for other records. A mirrored topic does not: the mirror copies the same records again.
   const timeline = isMirrored ? source.history.timeline : topic.timeline;
-  if (timeline && !internal && supportsTopicFreezeAndTruncate(image))
+  if (timeline && !internal)
     records.push({ kind: 'topicTimeline', topicId, timeline, isFromRestore: !isMirrored });
   return records;
 }

@@ -21,7 +21,6 @@ import type {
 } from '../commands.ts';
 import { isBrokerEligibleToLead } from '../image.ts';
 import type { ClusterImage } from '../image.ts';
-import { checkReassignmentsSupported } from '../moves/move-commands.ts';
 import type { BalancingPlan } from './plan.ts';
 
 /**
@@ -55,7 +54,6 @@ export function decideDecommission(
   image: ClusterImage,
   { brokerId, isActive }: DecommissionBroker,
 ): ControllerDecision<EmptyAnswer> {
-  checkReassignmentsSupported(image);
   registeredBroker(image, brokerId);
   const isDone = image.decommissioning.has(brokerId) === isActive;
   return atomicControllerDecisionOf(
@@ -76,7 +74,6 @@ export function decideAlterBalancer(
   image: ClusterImage,
   { change, ifRebalance = image.balancer.rebalance }: AlterBalancer,
 ): ControllerDecision<EmptyAnswer> {
-  checkReassignmentsSupported(image);
   if (ifRebalance !== image.balancer.rebalance) return atomicControllerDecisionOf([]);
   return atomicControllerDecisionOf([{ kind: 'balancerChange', ...image.balancer, ...change }]);
 }

@@ -6,11 +6,6 @@ import { ApiError } from '@relevo/base/errors';
 import { partitionName } from '@relevo/base/ids';
 import type { BrokerId } from '@relevo/base/ids';
 import type { ControllerDecision, EmptyAnswer, RemoveBroker } from '../commands.ts';
-import {
-  BROKER_REMOVAL_LEVEL,
-  METADATA_VERSION,
-  finalizedFeatureLevel,
-} from '../cluster/features.ts';
 import type { BrokerImage, ClusterImage } from '../image.ts';
 import type { MetadataRecord } from '../records.ts';
 import { replayMetadataRecords } from '../replay.ts';
@@ -24,13 +19,6 @@ export function decideBrokerRemoval(
   { brokerId, isGone }: RemoveBroker,
 ): ControllerDecision<EmptyAnswer> {
   const broker = registeredBroker(image, brokerId);
-  if (finalizedFeatureLevel(image.features, METADATA_VERSION) < BROKER_REMOVAL_LEVEL) {
-    throw new ApiError(
-      'UNSUPPORTED_VERSION',
-      `broker ${brokerId} cannot be removed yet: that needs ${METADATA_VERSION} ${BROKER_REMOVAL_LEVEL}, which the ` +
-        'cluster uses once all nodes support it; "relevo cluster status" says what it waits for',
-    );
-  }
   if (!broker.fenced || !isGone) {
     throw new ApiError(
       'INVALID_REQUEST',

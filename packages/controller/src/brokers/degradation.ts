@@ -4,7 +4,6 @@
  * the new leaders could commit records without it, while it still answers clients as the leader,
  * with outdated end offsets (invariant P7).
  */
-import { ApiError } from '@relevo/base/errors';
 import { registeredBroker } from './broker-removal.ts';
 import { atomicControllerDecisionOf } from '../commands.ts';
 import type {
@@ -14,11 +13,6 @@ import type {
   EmptyAnswer,
 } from '../commands.ts';
 import { brokerLeaderEligibilityLookupOf } from '../leaders/elections.ts';
-import {
-  SLOW_BROKER_DEMOTION_FEATURE_LEVEL,
-  METADATA_VERSION,
-  finalizedFeatureLevel,
-} from '../cluster/features.ts';
 import type { BrokerImage, ClusterImage } from '../image.ts';
 import type { BrokerDegradationDetails } from '../parts/brokers.ts';
 import type { MetadataRecord } from '../records.ts';
@@ -38,7 +32,6 @@ export function* decideDegradation(
   { brokerId, degradation, isAutomatic }: DegradeBroker,
   defaults: ClusterDefaults,
 ): PausableControllerPartitionPass<ControllerDecision<EmptyAnswer>> {
-  requireBrokerDegradationSupport(image);
   const present = registeredBroker(image, brokerId).degradation;
   if (present?.cause === degradation?.cause) return atomicControllerDecisionOf([]);
   if (isAutomatic && present?.cause === 'operator') return atomicControllerDecisionOf([]);
@@ -59,17 +52,6 @@ export function* decideDegradation(
 
 export const degradedBrokers = ({ brokers }: ClusterImage): BrokerImage[] =>
   [...brokers.values()].filter(({ degradation }) => degradation !== undefined);
-
-export const supportsBrokerDegradation = ({ features }: ClusterImage): boolean =>
-  finalizedFeatureLevel(features, METADATA_VERSION) >= SLOW_BROKER_DEMOTION_FEATURE_LEVEL;
-
-export function requireBrokerDegradationSupport(image: ClusterImage): void {
-  if (supportsBrokerDegradation(image)) return;
-  throw new ApiError(
-    'UNSUPPORTED_VERSION',
-    `degrading a broker needs ${METADATA_VERSION} ${SLOW_BROKER_DEMOTION_FEATURE_LEVEL}: upgrade all nodes first`,
-  );
-}
 
 /** Says why a broker is degraded, and what ends that. Empty if it is not degraded. */
 export function describeDegradation({ id, degradation }: BrokerImage): string {

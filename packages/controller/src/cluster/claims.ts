@@ -13,11 +13,6 @@ import type {
   SequenceAdminChangeAnswer,
   ControllerDecision,
 } from '../commands.ts';
-import {
-  ADMIN_CHANGE_ORDERING_FEATURE_LEVEL,
-  METADATA_VERSION,
-  finalizedFeatureLevel,
-} from './features.ts';
 import type { ClusterImage } from '../image.ts';
 import { ADMIN_CLAIMS_KEPT_MAX } from '../parts/claims.ts';
 import type { AdminChangeClaimRecord } from '../parts/claims.ts';
@@ -53,11 +48,6 @@ export function decideAdminChangeClaim(
   image: ClusterImage,
   command: SequenceAdminChangeCommand,
 ): ControllerDecision<SequenceAdminChangeAnswer> {
-  if (finalizedFeatureLevel(image.features, METADATA_VERSION) < ADMIN_CHANGE_ORDERING_FEATURE_LEVEL)
-    throw new ApiError(
-      'UNSUPPORTED_VERSION',
-      `claims need ${METADATA_VERSION} ${ADMIN_CHANGE_ORDERING_FEATURE_LEVEL}`,
-    );
   const { subjects, digest, after } = command;
   const sequence = image.lastClaim + 1;
   const records = subjects.map((subject): AdminChangeClaimRecord => ({

@@ -13,7 +13,6 @@
  */
 import type { ExpiryPause } from '@relevo/base/expiry-clock';
 import type { ControllerDecision, RecordClusterRunningCommand, EmptyAnswer } from '../commands.ts';
-import { EXPIRY_PAUSE_FEATURE_LEVEL, METADATA_VERSION, finalizedFeatureLevel } from './features.ts';
 import type { ClusterImage } from '../image.ts';
 import type { ClusterLastRunRecord } from '../parts/expiry.ts';
 
@@ -69,14 +68,9 @@ export function decideNoteClusterRunning(
   image: ClusterImage,
   command: RecordClusterRunningCommand,
 ): ControllerDecision<EmptyAnswer> {
-  const next = nextClusterLastAliveState(image.lastRun ?? command.unrecorded, command);
-  const isWritten = supportsClusterLastAliveRecords(image) && next !== image.lastRun;
-  return { records: isWritten ? [next] : [], atomic: true, response: {} };
+  const next = nextClusterLastAliveState(image.lastRun, command);
+  return { records: next === image.lastRun ? [] : [next], atomic: true, response: {} };
 }
-
-/** Whether the cluster's feature level allows the record. */
-export const supportsClusterLastAliveRecords = ({ features }: ClusterImage): boolean =>
-  finalizedFeatureLevel(features, METADATA_VERSION) >= EXPIRY_PAUSE_FEATURE_LEVEL;
 
 const runningAt = (ranMs: number): ClusterLastRunRecord => ({
   kind: 'lastRun',

@@ -2,14 +2,7 @@
 import { ApiError } from '@relevo/base/errors';
 import { SCRAM_MECHANISMS } from '@relevo/base/scram';
 import type { AlterSecurity, ControllerDecision, EmptyAnswer } from '../commands.ts';
-import {
-  METADATA_VERSION,
-  MQTT_FEATURE_LEVEL,
-  SCHEMA_REGISTRY_FEATURE_LEVEL,
-  SECURITY_FEATURE_LEVEL,
-  SUBNETS_AND_LOG_OUTS_LEVEL,
-  finalizedFeatureLevel,
-} from './features.ts';
+import { METADATA_VERSION, SUBNETS_AND_LOG_OUTS_LEVEL, finalizedFeatureLevel } from './features.ts';
 import type { ClusterImage } from '../image.ts';
 import { credentialKey } from '../parts/security.ts';
 import type { SecurityChange } from '../parts/security.ts';
@@ -22,32 +15,25 @@ import { replayMetadataRecords } from '../replay.ts';
  */
 const ENTRIES_MAX = 200_000;
 
-/** Throws UNSUPPORTED_VERSION while some nodes know nothing of users and rights, or could not read these records. */
+/** Throws UNSUPPORTED_VERSION while some nodes could not read these records. */
 export function checkSecurityFeatureLevel(
   { features }: ClusterImage,
-  records: readonly SecurityChange[] = [],
+  records: readonly SecurityChange[],
 ): void {
   const level = finalizedFeatureLevel(features, METADATA_VERSION);
-  const [what, needed] = records
-    .map(levelNeededBy)
-    .reduce((most, one) => (one[1] > most[1] ? one : most), ANY_CHANGE);
-  if (level >= needed) return;
+  const what = records.map(newKindOf).find((kind) => kind !== undefined);
+  if (what === undefined || level >= SUBNETS_AND_LOG_OUTS_LEVEL) return;
   throw new ApiError(
     'UNSUPPORTED_VERSION',
-    `${what} need ${METADATA_VERSION} ${needed}, and the cluster uses ${level}: upgrade all nodes first`,
+    `${what} need ${METADATA_VERSION} ${SUBNETS_AND_LOG_OUTS_LEVEL}, and the cluster uses ${level}: upgrade all nodes first`,
   );
 }
 
-const ANY_CHANGE = ['users, rights and quotas', SECURITY_FEATURE_LEVEL] as const;
-
-function levelNeededBy(record: SecurityChange): readonly [what: string, level: number] {
-  if (record.kind === 'endedSession') return ['log-outs', SUBNETS_AND_LOG_OUTS_LEVEL];
-  if (record.kind !== 'accessRule') return ANY_CHANGE;
+function newKindOf(record: SecurityChange): string | undefined {
+  if (record.kind === 'endedSession') return 'log-outs';
+  if (record.kind !== 'accessRule' || record.removed) return undefined;
   // A mirror's subnet is stored at any level. Without it, no broker would enforce that denial.
-  if (record.host.includes('/') && !record.removed && record.mirror === undefined)
-    return ['rules for subnets', SUBNETS_AND_LOG_OUTS_LEVEL];
-  if (record.type === 'subject') return ['rules for subjects', SCHEMA_REGISTRY_FEATURE_LEVEL];
-  return record.type === 'mqttTopic' ? ['rules for MQTT', MQTT_FEATURE_LEVEL] : ANY_CHANGE;
+  return record.host.includes('/') && record.mirror === undefined ? 'rules for subnets' : undefined;
 }
 
 /** Throws DUPLICATE_RESOURCE if these records set a password for a user who has one. */

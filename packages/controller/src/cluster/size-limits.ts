@@ -1,12 +1,5 @@
-/** The size limits of batches and inter-broker messages, which depend on the cluster's feature level. */
-import {
-  BATCH_BYTES_MAX,
-  LEGACY_BATCH_BYTES_MAX,
-  LEGACY_RPC_MESSAGE_BYTES_MAX,
-  RPC_MESSAGE_BYTES_MAX,
-} from '@relevo/base/limits';
-import { LARGE_BATCHES_LEVEL, METADATA_VERSION, finalizedFeatureLevel } from './features.ts';
-import type { FeatureLevels } from './features.ts';
+/** The size limits of batches, and what their errors advise. */
+import { BATCH_BYTES_MAX } from '@relevo/base/limits';
 
 export interface SizeLimitWithAdvice {
   readonly bytes: number;
@@ -14,48 +7,18 @@ export interface SizeLimitWithAdvice {
   readonly advice: string;
 }
 
-export interface MessageSizeLimits {
-  /** The size limit of a batch from a producer. */
-  readonly batch: SizeLimitWithAdvice;
-  /**
-   * The size limit of a single dead letter, which has more headers than the original record, and is
-   * not compressed.
-   */
-  readonly deadLetter: SizeLimitWithAdvice;
-  /** The size limit of a message between brokers. */
-  readonly messageBytes: number;
-}
-
-const NO_MORE = 'no topic takes more, whatever its max.message.bytes: send smaller batches';
-const DEAD_LETTER_HEADERS_BYTES = 64 * 1024;
-
-const CURRENT: MessageSizeLimits = {
-  batch: { bytes: BATCH_BYTES_MAX, advice: NO_MORE },
-  deadLetter: { bytes: BATCH_BYTES_MAX + DEAD_LETTER_HEADERS_BYTES, advice: NO_MORE },
-  messageBytes: RPC_MESSAGE_BYTES_MAX,
+/** The size limit of a batch from a producer. */
+export const BATCH_SIZE_LIMIT: SizeLimitWithAdvice = {
+  bytes: BATCH_BYTES_MAX,
+  advice: 'no topic takes more, whatever its max.message.bytes: send smaller batches',
 };
 
-const UNTIL_UPGRADE: SizeLimitWithAdvice = {
-  bytes: LEGACY_BATCH_BYTES_MAX,
-  advice: `larger batches need ${METADATA_VERSION} ${LARGE_BATCHES_LEVEL}: upgrade all nodes, and remove metadata.version.max if it is set`,
-};
-
-const EARLIER: MessageSizeLimits = {
-  batch: UNTIL_UPGRADE,
-  deadLetter: UNTIL_UPGRADE,
-  messageBytes: LEGACY_RPC_MESSAGE_BYTES_MAX,
-};
-
-export const messageSizeLimitsOf = (levels: FeatureLevels): MessageSizeLimits =>
-  finalizedFeatureLevel(levels, METADATA_VERSION) >= LARGE_BATCHES_LEVEL ? CURRENT : EARLIER;
+/** A dead letter has more headers than the original record, and is not compressed. */
+export const DEAD_LETTER_BYTES_MAX: number = BATCH_BYTES_MAX + 64 * 1024;
 
 /** Returns a topic's maximum batch size: its `max.message.bytes`, or the cluster's limit if that is lower. */
-export function topicBatchSizeLimitOf(
-  levels: FeatureLevels,
-  maxMessageBytes: number,
-): SizeLimitWithAdvice {
-  const { batch } = messageSizeLimitsOf(levels);
-  if (maxMessageBytes >= batch.bytes) return batch;
+export function topicBatchSizeLimitOf(maxMessageBytes: number): SizeLimitWithAdvice {
+  if (maxMessageBytes >= BATCH_BYTES_MAX) return BATCH_SIZE_LIMIT;
   const advice = "send smaller batches, or raise the topic's max.message.bytes";
   return { bytes: maxMessageBytes, advice };
 }

@@ -27,11 +27,6 @@ import { assert } from '@relevo/base/assert';
 import { NO_BROKER } from '@relevo/base/ids';
 import type { BrokerId, Uuid } from '@relevo/base/ids';
 import { meetsMinInSyncReplicasAndRacks, keepsMinRacks } from '@relevo/base/in-sync';
-import {
-  MOVE_LEADER_APPROVAL_FEATURE_LEVEL,
-  METADATA_VERSION,
-  finalizedFeatureLevel,
-} from '../cluster/features.ts';
 import type { ClusterImage, PartitionImage } from '../image.ts';
 import { isBrokerDegraded, preferredLeader } from '../image.ts';
 import {
@@ -149,8 +144,6 @@ export interface ElectionRules {
   minIsr(partition: PartitionReplicaAssignment): number;
   readonly racks: RackPolicy;
   readonly isDegraded: (id: BrokerId) => boolean;
-  /** Whether the cluster's feature level lets the partition leader decide when a reassignment completes. */
-  readonly handsOver: boolean;
 }
 
 export function electionRulesOf(
@@ -164,8 +157,6 @@ export function electionRulesOf(
     minIsr: (partition) => minInSyncOf(settings, partition),
     racks: rackPolicyOf(image, settings),
     isDegraded: (id) => isBrokerDegraded(image, id),
-    handsOver:
-      finalizedFeatureLevel(image.features, METADATA_VERSION) >= MOVE_LEADER_APPROVAL_FEATURE_LEVEL,
   };
 }
 
@@ -276,18 +267,17 @@ type Circumstances = Pick<PartitionChange, 'image' | 'conditions' | 'rules'>;
  */
 export const moveNeedsLeaderApproval = (
   id: BrokerId,
-  { image, conditions, rules }: Circumstances,
-): boolean =>
-  rules.handsOver && conditions(id) !== 'gone' && (id === image.leader || image.leaderEpoch > 0);
+  { image, conditions }: Circumstances,
+): boolean => conditions(id) !== 'gone' && (id === image.leader || image.leaderEpoch > 0);
 
 /**
  * Whether the partition's reassignment is ready to complete, and only waits for the partition's
  * leader to propose the completion.
  */
 export function moveAwaitsLeaderApproval(circumstances: Circumstances): boolean {
-  const { image, rules } = circumstances;
+  const { image } = circumstances;
   const election = { ...image, assignment: image, unclean: false };
-  return rules.handsOver && endsMove(election, image.elr, circumstances);
+  return endsMove(election, image.elr, circumstances);
 }
 
 interface Election extends Pick<PartitionImage, 'isr' | 'offline' | 'leader'> {

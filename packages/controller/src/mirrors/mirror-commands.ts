@@ -11,7 +11,6 @@ import { branchTimeline, firstTimeline } from '@relevo/domain/timeline';
 import type { TopicTimeline } from '@relevo/domain/timeline';
 import { atomicControllerDecisionOf } from '../commands.ts';
 import type { ClusterDefaults, ControllerDecision, EmptyAnswer } from '../commands.ts';
-import { supportsTopicFreezeAndTruncate } from '../cluster/features.ts';
 import type { ClusterImage } from '../image.ts';
 import type {
   AlterMirror,
@@ -29,11 +28,7 @@ import {
   markFailoverPointIncomplete,
   discardUnusedFailoverPoints,
 } from './mirror-moments.ts';
-import {
-  MIRROR_COPIED_TOPIC_SETTINGS,
-  checkMirrorsSupported,
-  mirrorNamed,
-} from './mirror-rules.ts';
+import { MIRROR_COPIED_TOPIC_SETTINGS, mirrorNamed } from './mirror-rules.ts';
 import {
   mirrorCheckpointOf,
   isTopicStillMirrored,
@@ -92,7 +87,6 @@ export function decideAlterMirror(
   command: AlterMirror,
   defaults: ClusterDefaults,
 ): ControllerDecision<EmptyAnswer> {
-  checkMirrorsSupported(image);
   const { name, basis, id, change } = command;
   const known = image.mirrors.get(name);
   const isRepeat = known
@@ -166,7 +160,7 @@ function follow(
     return [
       ...decideCreateTopic(image, { kind: 'createTopic', ...wanted, ...rest }, defaults).records,
       { ...NEW_ENTRY, topicId, mirror, name, sourceTopicId, moment },
-      ...putOn(image, topicId, timeline),
+      ...putOn(topicId, timeline),
     ];
   }
   const topic = image.topicsById.get(entry.topicId);
@@ -181,7 +175,7 @@ function follow(
     // Keep the local topic's timeline (the id of its history) equal to the source topic's. Skip
     // topics that were mirrored before timelines existed: their consumers use the topic id instead.
     ...(topic.history.timeline && topic.history.timeline.id !== timeline?.id
-      ? putOn(image, topic.id, timeline)
+      ? putOn(topic.id, timeline)
       : []),
     ...decideAlterTopicConfig(plain, settings, defaults).records,
     ...(partitions > topic.partitions.length
@@ -216,7 +210,7 @@ function transition(
     const keepsMoment = phase === 'mirroring' && wanted.ends.every((end) => end < 0);
     return [
       { ...next, ends: [], moment: keepsMoment ? entry.moment : undefined },
-      ...putOn(image, topicId, entry.cut?.timeline),
+      ...putOn(topicId, entry.cut?.timeline),
       ...mirrorTruncationRecordsOf(image, topic, wanted.ends),
     ];
   });
@@ -260,14 +254,8 @@ function rejoin(
   ];
 }
 
-const putOn = (
-  image: ClusterImage,
-  topicId: Uuid,
-  timeline: TopicTimeline | undefined,
-): MetadataRecord[] =>
-  timeline && supportsTopicFreezeAndTruncate(image)
-    ? [{ kind: 'topicTimeline', topicId, timeline }]
-    : [];
+const putOn = (topicId: Uuid, timeline: TopicTimeline | undefined): MetadataRecord[] =>
+  timeline ? [{ kind: 'topicTimeline', topicId, timeline }] : [];
 
 function removal(
   image: ClusterImage,
@@ -346,9 +334,7 @@ function promotion(image: ClusterImage, topicId: Uuid, timelineId: string): Meta
     return [];
   return [
     { ...entry, phase: 'promoted', moment: undefined, removed: entry.mirror === '' },
-    ...(timelineId === ''
-      ? []
-      : putOn(image, topicId, nextTimeline(image, entry, topic, timelineId))),
+    ...(timelineId === '' ? [] : putOn(topicId, nextTimeline(image, entry, topic, timelineId))),
     ...topicUndeleteRecords(topic, topic.name),
   ];
 }

@@ -1,11 +1,5 @@
 /** Validates commands that change mirrors, and lists the topic settings that a mirror copies from its source. */
 import { ApiError } from '@relevo/base/errors';
-import {
-  METADATA_VERSION,
-  MIRRORING_FEATURE_LEVEL,
-  TOPIC_FREEZE_AND_TRUNCATE_FEATURE_LEVEL,
-  finalizedFeatureLevel,
-} from '../cluster/features.ts';
 import type { ClusterImage } from '../image.ts';
 import type { MirrorEntry } from '../parts/mirrors.ts';
 
@@ -36,20 +30,6 @@ export const MIRROR_COPIED_TOPIC_SETTINGS: readonly string[] = [
     `confluent.${part}.subject.name.strategy`,
   ]),
 ];
-
-export const checkMirrorsSupported = (image: ClusterImage): void =>
-  checkLevel(image, 'mirrors', MIRRORING_FEATURE_LEVEL);
-
-export const checkMirrorSwitchAndRejoinSupported = (image: ClusterImage): void =>
-  checkLevel(image, 'switch and rejoin', TOPIC_FREEZE_AND_TRUNCATE_FEATURE_LEVEL);
-
-function checkLevel({ features }: ClusterImage, what: string, level: number): void {
-  if (finalizedFeatureLevel(features, METADATA_VERSION) >= level) return;
-  throw new ApiError(
-    'UNSUPPORTED_VERSION',
-    `${what} need ${METADATA_VERSION} ${level}: upgrade all nodes, and remove metadata.version.max if it is set`,
-  );
-}
 
 export function mirrorNamed({ mirrors }: ClusterImage, name: string): MirrorEntry {
   const mirror = mirrors.get(name);

@@ -21,11 +21,6 @@ import {
   electionRulesOf,
 } from '../leaders/elections.ts';
 import type { ElectionRules } from '../leaders/elections.ts';
-import {
-  METADATA_VERSION,
-  REPLICA_MOVES_FEATURE_LEVEL,
-  finalizedFeatureLevel,
-} from '../cluster/features.ts';
 import { hasNeverHadLeader } from '../image.ts';
 import type { ClusterImage, PartitionImage, LiveOrSoftDeletedTopic } from '../image.ts';
 import {
@@ -53,7 +48,6 @@ export function decideAlterReassignments(
   command: AlterReassignments,
   defaults: ClusterDefaults,
 ): ControllerDecision<AlterReassignmentsAnswer> {
-  checkReassignmentsSupported(image);
   checkRequest(command);
   const records: PartitionChangeRecord[] = [];
   const accepted = new Map<string, ReassignmentTarget>();
@@ -75,17 +69,6 @@ export function decideAlterReassignments(
     }
   });
   return { records, atomic: false, response: { results } };
-}
-
-/** Throws UNSUPPORTED_VERSION until all nodes can move replicas. */
-export function checkReassignmentsSupported(image: ClusterImage): void {
-  if (finalizedFeatureLevel(image.features, METADATA_VERSION) >= REPLICA_MOVES_FEATURE_LEVEL)
-    return;
-  throw new ApiError(
-    'UNSUPPORTED_VERSION',
-    `replicas cannot move yet: that needs ${METADATA_VERSION} ${REPLICA_MOVES_FEATURE_LEVEL}, which the cluster uses once ` +
-      'all nodes support it; "relevo cluster status" says what it waits for',
-  );
 }
 
 function checkRequest({ partitions, limit }: AlterReassignments): void {

@@ -13,7 +13,7 @@ import type {
   SetReplicationFactorAnswer,
 } from '../commands.ts';
 import type { ClusterImage, LiveTopic } from '../image.ts';
-import { checkReassignmentsSupported, decideAlterReassignments } from './move-commands.ts';
+import { decideAlterReassignments } from './move-commands.ts';
 import { targetReplicasOf } from './moves.ts';
 import { placeReplicasForReplicationFactor } from '../topics/placement.ts';
 import { rackPolicyOf } from '../topics/racks.ts';
@@ -26,7 +26,6 @@ export function decideSetReplicationFactor(
   command: SetReplicationFactor,
   defaults: ClusterDefaults,
 ): ControllerDecision<SetReplicationFactorAnswer> {
-  checkReassignmentsSupported(image);
   const { replicationFactor, limit, seed } = command;
   const topic = topicNamed(image, command.topic);
   const brokers = brokersEligibleForNewReplicas(image);

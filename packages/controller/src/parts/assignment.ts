@@ -10,11 +10,11 @@ export interface PartitionReplicaAssignment {
    * the target replicas come first, followed by the replicas that will be removed.
    */
   readonly replicas: readonly BrokerId[];
-  /** The running reassignment, if there is one. Needs metadata.version 8. */
+  /** The running reassignment, if there is one. */
   readonly move?: ReplicaMove | undefined;
   /**
    * Whether a user has chosen the partition's replicas, in which case the balancer leaves them
-   * where they are. Needs metadata.version 8.
+   * where they are.
    */
   readonly placedByHand?: boolean | undefined;
 }

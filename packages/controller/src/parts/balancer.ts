@@ -1,4 +1,4 @@
-/** What the balancer must remember across a change of the controller. All of it needs metadata.version 8. */
+/** What the balancer must remember across a change of the controller. */
 import { assert } from '@relevo/base/assert';
 import { brokerId } from '@relevo/base/ids';
 import type { BrokerId } from '@relevo/base/ids';

@@ -20,7 +20,7 @@ export interface BrokerSettingsState {
   readonly brokerSettings: ReadonlyMap<BrokerId, ReadonlyMap<string, string>>;
 }
 
-/** Sets or removes one setting of a node, or of all nodes. Needs metadata.version 8. */
+/** Sets or removes one setting of a node, or of all nodes. */
 export interface BrokerSettingRecord {
   readonly kind: 'brokerSetting';
   /** The node that the setting is for, or `ALL_BROKERS`. */

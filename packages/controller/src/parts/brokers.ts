@@ -99,14 +99,14 @@ export interface BrokerStateRecord {
   readonly shuttingDown: boolean;
 }
 
-/** Marks a broker as degraded (too slow to lead), or clears that mark. Needs metadata.version 19. */
+/** Marks a broker as degraded (too slow to lead), or clears that mark. */
 export interface BrokerDegradationRecord {
   readonly kind: 'brokerDegradation';
   readonly brokerId: BrokerId;
   readonly degradation: BrokerDegradationDetails | undefined;
 }
 
-/** Forgets a fenced broker that has no replicas, and its settings. Needs metadata.version 2. */
+/** Forgets a fenced broker that has no replicas, and its settings. */
 export interface BrokerRemovalRecord {
   readonly kind: 'brokerRemoval';
   readonly brokerId: BrokerId;

@@ -6,7 +6,7 @@ import type {
 } from './part.ts';
 
 export interface ExpiryPauseState {
-  /** Undefined until a controller has recorded it, which needs `EXPIRY_PAUSE_FEATURE_LEVEL`. */
+  /** Undefined until a controller has recorded it. */
   readonly lastRun: ClusterLastRunRecord | undefined;
 }
 

@@ -12,13 +12,7 @@ import {
   qualifySchemaReferences,
   unqualifiedSubject,
 } from '@relevo/domain/schema-contexts';
-import {
-  KEPT_WORK_LEVEL,
-  SCHEMA_CONTEXTS_FEATURE_LEVEL,
-  METADATA_VERSION,
-  SCHEMA_REGISTRY_FEATURE_LEVEL,
-  finalizedFeatureLevel,
-} from '../cluster/features.ts';
+import { KEPT_WORK_LEVEL, METADATA_VERSION, finalizedFeatureLevel } from '../cluster/features.ts';
 import type { ClusterImage } from '../image.ts';
 import { bucketedMapGet } from '../parts/buckets.ts';
 import { isTopicStillMirrored, topicsOfMirror } from '../parts/mirrors.ts';
@@ -157,9 +151,6 @@ export function decideAlterSchemas(
  * refused.
  */
 export function planSchemaChange(image: ClusterImage, { subject, change }: SchemaChange): Plan {
-  checkLevel(image, 'schemas', SCHEMA_REGISTRY_FEATURE_LEVEL);
-  if (schemaContextOfSubject(subject) !== '')
-    checkLevel(image, 'contexts', SCHEMA_CONTEXTS_FEATURE_LEVEL);
   if (change.case === undefined) throw new ApiError('INVALID_REQUEST', 'the change is empty');
   if (change.case === 'deletion') return planDeletion(image, subject, change.value);
   const plan =
@@ -174,8 +165,6 @@ export function planSchemaChange(image: ClusterImage, { subject, change }: Schem
     if (invalid !== undefined)
       throw new ApiError('INVALID_REQUEST', `invalid ${record.kind}: ${invalid}`);
     if (record.kind === 'schemaIds') continue;
-    if (record.kind === 'schemaEntry' && record.unchecked !== '')
-      checkLevel(image, `unchecked schemas (${record.unchecked})`, SCHEMA_CONTEXTS_FEATURE_LEVEL);
     // Changing a subject's existing settings is exempt from the registry's size limit. Otherwise a
     // full registry in READONLY mode could never be made writable again.
     const isKnown =
@@ -187,12 +176,6 @@ export function planSchemaChange(image: ClusterImage, { subject, change }: Schem
   throw notPermitted(
     `The registry holds at most ${REGISTRY_SIZE_MAX / 2 ** 20} MiB: delete unused versions permanently`,
   );
-}
-
-function checkLevel({ features }: ClusterImage, what: string, level: number): void {
-  if (finalizedFeatureLevel(features, METADATA_VERSION) >= level) return;
-  const message = `${what} need ${METADATA_VERSION} ${level}: upgrade all nodes first`;
-  throw new ApiError('UNSUPPORTED_VERSION', message);
 }
 
 /**

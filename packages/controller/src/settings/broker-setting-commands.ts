@@ -7,11 +7,6 @@ import type {
   EmptyAnswer,
 } from '../commands.ts';
 import { electionRulesOf } from '../leaders/elections.ts';
-import {
-  METADATA_VERSION,
-  REPLICA_MOVES_FEATURE_LEVEL,
-  finalizedFeatureLevel,
-} from '../cluster/features.ts';
 import type { ClusterImage } from '../image.ts';
 import { ALL_BROKERS } from '../parts/broker-settings.ts';
 import type { BrokerSettingRecord } from '../parts/broker-settings.ts';
@@ -21,23 +16,12 @@ import { replayMetadataRecords } from '../replay.ts';
 import { validatedTopicSettings, electionsAfterConfigChange } from '../topics/topic-commands.ts';
 import { topicSettings } from './topic-config.ts';
 
-/** Throws UNSUPPORTED_VERSION while some nodes cannot read broker settings in the metadata. */
-export function checkBrokerSettingsSupported({ features }: ClusterImage): void {
-  const level = finalizedFeatureLevel(features, METADATA_VERSION);
-  if (level >= REPLICA_MOVES_FEATURE_LEVEL) return;
-  throw new ApiError(
-    'UNSUPPORTED_VERSION',
-    `changing the settings of running brokers needs ${METADATA_VERSION} ${REPLICA_MOVES_FEATURE_LEVEL}, and the cluster uses ${level}: upgrade all nodes first`,
-  );
-}
-
 export function decideAlterBrokerSettings(
   image: ClusterImage,
   command: AlterBrokerSettings,
   defaults: ClusterDefaults,
 ): ControllerDecision<EmptyAnswer> {
   const { brokerId, set, unset } = command;
-  checkBrokerSettingsSupported(image);
   const present = image.brokerSettings.get(brokerId);
   // Allow removing the settings of a node that no longer exists, such as a former controller.
   if (set.size > 0 || present === undefined) checkKnown(image, command);
@@ -54,7 +38,7 @@ export function decideAlterBrokerSettings(
   command.check(image, after);
   const next = defaults.at?.(after) ?? defaults;
   if ([...wanted.keys()].some((name) => name.endsWith('.racks'))) {
-    validatedTopicSettings(image, new Map([...set].filter(([name]) => name.endsWith('.racks'))));
+    validatedTopicSettings(new Map([...set].filter(([name]) => name.endsWith('.racks'))));
     checkRackDefaults(image, defaults, next);
   }
   if (command.validateOnly) return { records: [], atomic: true, response: {} };

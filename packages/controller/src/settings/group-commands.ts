@@ -5,20 +5,7 @@
 import { ApiError } from '@relevo/base/errors';
 import { aclCallerIdentityKey } from '@relevo/base/rights';
 import type { AlterGroupConfig, ControllerDecision, EmptyAnswer } from '../commands.ts';
-import {
-  JOB_CONTROL_FEATURE_LEVEL,
-  JOB_NAMES_FEATURE_LEVEL,
-  METADATA_VERSION,
-  USER_OWNERSHIP_FEATURE_LEVEL,
-  SHARE_GROUPS_LEVEL,
-  finalizedFeatureLevel,
-} from '../cluster/features.ts';
-import {
-  DEAD_LETTER_SETTING,
-  SHARE_RETRY_JITTER_SETTING,
-  checkGroupSetting,
-  checkGroupSettingName,
-} from './group-config.ts';
+import { DEAD_LETTER_SETTING, checkGroupSetting, checkGroupSettingName } from './group-config.ts';
 import type { ClusterImage } from '../image.ts';
 import { validateGroupId } from '../parts/groups.ts';
 import type { GroupSettingsMetadataRecord, GroupSettingRecord } from '../parts/groups.ts';
@@ -28,30 +15,17 @@ export const GROUPS_WITH_SETTINGS_MAX = 10_000;
 /** The limit on the total size of all groups' settings in the cluster metadata, in characters. */
 const SETTINGS_SIZE_MAX = 4_000_000;
 
-/** Throws UNSUPPORTED_VERSION while some nodes of the cluster cannot serve share groups. */
-export function checkShareGroupsLevel(image: Pick<ClusterImage, 'features'>): void {
-  const level = finalizedFeatureLevel(image.features, METADATA_VERSION);
-  if (level >= SHARE_GROUPS_LEVEL) return;
-  throw new ApiError(
-    'UNSUPPORTED_VERSION',
-    `share groups need ${METADATA_VERSION} ${SHARE_GROUPS_LEVEL}, and the cluster uses ${level}: upgrade all nodes first`,
-  );
-}
-
 export function decideAlterGroupConfig(
   image: ClusterImage,
   change: Omit<AlterGroupConfig, 'kind'>,
 ): ControllerDecision<EmptyAnswer> {
   const { group, set, unset, onlyIfUnset } = change;
-  checkShareGroupsLevel(image);
   const problem = validateGroupId(group);
   if (problem !== undefined) throw new ApiError('INVALID_GROUP_ID', problem);
   const present = image.groupSettings.get(group);
   const records: GroupSettingRecord[] = [];
   for (const [name, given] of set) {
     const value = checkGroupSetting(name, given);
-    if (name.startsWith('share.rate.limit.')) checkLevel(image, name, JOB_CONTROL_FEATURE_LEVEL);
-    if (name === SHARE_RETRY_JITTER_SETTING) checkLevel(image, name, JOB_NAMES_FEATURE_LEVEL);
     const was = present?.get(name);
     if (was === value || (onlyIfUnset && was !== undefined)) continue;
     records.push({ kind: 'groupSetting', groupId: group, name, value });
@@ -76,8 +50,6 @@ function ownerChange(
   image: ClusterImage,
   { group, set, unset, onlyIfUnset, owner: caller }: Omit<AlterGroupConfig, 'kind'>,
 ): GroupSettingsMetadataRecord[] {
-  if (finalizedFeatureLevel(image.features, METADATA_VERSION) < USER_OWNERSHIP_FEATURE_LEVEL)
-    return [];
   const topic = unset.includes(DEAD_LETTER_SETTING) ? '' : set.get(DEAD_LETTER_SETTING);
   const isKept = onlyIfUnset && image.groupSettings.get(group)?.has(DEAD_LETTER_SETTING) === true;
   if (topic === undefined || isKept) return [];
@@ -88,13 +60,6 @@ function ownerChange(
   ];
   if (after.length > before.length) checkRoom(image, group);
   return after === before ? [] : [{ kind: 'deadLetterOwner', groupId: group, owner }];
-}
-
-function checkLevel({ features }: ClusterImage, name: string, needed: number): void {
-  const level = finalizedFeatureLevel(features, METADATA_VERSION);
-  if (level >= needed) return;
-  const message = `${name} needs ${METADATA_VERSION} ${needed}, and the cluster uses ${level}: upgrade all nodes first`;
-  throw new ApiError('INVALID_CONFIG', message);
 }
 
 function checkRoom({ groupSettings, deadLetterOwners }: ClusterImage, group: string): void {

@@ -5,11 +5,6 @@
 import { FutureTimestampAgeTracker } from '@relevo/base/future-dates';
 import type { BrokerId, Uuid } from '@relevo/base/ids';
 import type { ClusterLoad } from '../brokers/cluster-load.ts';
-import {
-  METADATA_VERSION,
-  TOPIC_UNDELETE_FEATURE_LEVEL,
-  finalizedFeatureLevel,
-} from '../cluster/features.ts';
 import type { ClusterImage, SoftDeletedTopic } from '../image.ts';
 import type { ClusterIdAndFeaturesState } from '../parts/cluster.ts';
 
@@ -33,8 +28,6 @@ export function topicRestorePeriodMs(
   image: ClusterIdAndFeaturesState,
   setting: number | undefined,
 ): number {
-  if (finalizedFeatureLevel(image.features, METADATA_VERSION) < TOPIC_UNDELETE_FEATURE_LEVEL)
-    return 0;
   return setting ?? (image.hasUndoByDefault ? RETENTION_DEFAULT_MS : 0);
 }
 

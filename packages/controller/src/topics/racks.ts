@@ -9,11 +9,6 @@ import { partitionName } from '@relevo/base/ids';
 import type { BrokerId } from '@relevo/base/ids';
 import { describeRackShortage, distinctRacksOf, spansMinInSyncRacks } from '@relevo/base/in-sync';
 import type { MinInSyncRacksRule } from '@relevo/base/in-sync';
-import {
-  METADATA_VERSION,
-  REPLICA_MOVES_FEATURE_LEVEL,
-  finalizedFeatureLevel,
-} from '../cluster/features.ts';
 import type { ClusterImage, LiveOrSoftDeletedTopic } from '../image.ts';
 import { removingReplicasOf, targetReplicasOf } from '../moves/moves.ts';
 import type { PartitionReplicaAssignment } from '../parts/assignment.ts';
@@ -25,18 +20,10 @@ export interface RackPolicy extends MinInSyncRacksRule {
   readonly preferred: readonly string[];
 }
 
-export const rackPolicyOf = (
-  { brokers, features }: ClusterImage,
-  settings: TopicSettings,
-): RackPolicy => ({
+export const rackPolicyOf = ({ brokers }: ClusterImage, settings: TopicSettings): RackPolicy => ({
   brokers,
   minRacks: settings.minInsyncRacks,
-  // Ignore `leader.preferred.racks` until all nodes support changing the order of a partition's
-  // replicas.
-  preferred:
-    finalizedFeatureLevel(features, METADATA_VERSION) < REPLICA_MOVES_FEATURE_LEVEL
-      ? []
-      : preferredRacksOf(settings),
+  preferred: preferredRacksOf(settings),
 });
 
 const preferredRacksOf = ({ leaderPreferredRacks }: TopicSettings): string[] =>

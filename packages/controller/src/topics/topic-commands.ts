@@ -14,7 +14,6 @@ import { COORDINATOR_BATCH_BYTES_MAX } from '@relevo/base/limits';
 import { TOPIC_NAME_LENGTH_MAX } from '@relevo/base/topic-name';
 import { AUDIT_TOPIC } from '@relevo/domain/audit-event';
 import { MIRROR_STATE_TOPIC } from '@relevo/domain/groups-topic';
-import { SCHEMA_CONTEXT_SETTING } from '@relevo/domain/schema-contexts';
 import type {
   AlterTopicConfig,
   ClusterDefaults,
@@ -34,17 +33,6 @@ import {
   electionRulesOf,
 } from '../leaders/elections.ts';
 import type { ElectionRules } from '../leaders/elections.ts';
-import {
-  ALL_TOPIC_SETTINGS_LEVEL,
-  COMPACTION_FEATURE_LEVEL,
-  SCHEMA_CONTEXTS_FEATURE_LEVEL,
-  METADATA_VERSION,
-  REPLICA_MOVES_FEATURE_LEVEL,
-  SCHEMA_REGISTRY_FEATURE_LEVEL,
-  TOPIC_FREEZE_AND_TRUNCATE_FEATURE_LEVEL,
-  RACK_SETTINGS_FEATURE_LEVEL,
-  finalizedFeatureLevel,
-} from '../cluster/features.ts';
 import { isBrokerDegraded, isBrokerEligibleToLead, hasNeverHadLeader } from '../image.ts';
 import type { BrokerImage, ClusterImage, LiveTopic, LiveOrSoftDeletedTopic } from '../image.ts';
 import { MIRROR_COPIED_TOPIC_SETTINGS } from '../mirrors/mirror-rules.ts';
@@ -58,7 +46,6 @@ import { topicNamed } from '../refusals.ts';
 import { ReplicaBudget } from './replica-limits.ts';
 import { decideTieredStorageChange } from '../archive/tiering.ts';
 import {
-  CLEANUP_POLICY_SETTING_NAME,
   checkTopicSetting,
   checkTopicSettingName,
   topicSettings,
@@ -74,12 +61,6 @@ import { checkTopicStateAllows } from './topic-state.ts';
  */
 export const PARTITIONS_PER_TOPIC_MAX = 10_000;
 export const REPLICATION_FACTOR_MAX = 50;
-
-/**
- * The longest value of a topic setting that nodes below `ALL_TOPIC_SETTINGS_LEVEL` accept in a metadata
- * record.
- */
-const OLDER_VALUE_MAX = 8192;
 
 /** Names that Kafka's tools and clients use for internal topics, and names reserved for Relevo. */
 const RESERVED_NAMES: ReadonlySet<string> = new Set([
@@ -97,7 +78,7 @@ export function decideCreateTopic(
 ): ControllerDecision<CreateTopicAnswer> {
   const { name, topicId, internal } = command;
   checkTopicName(name);
-  if (internal) checkInternal(image, name);
+  if (internal) checkInternal(name);
   else checkTopicNameNotReserved(name);
   checkNewTopicIdAvailable(image, command);
   const existing = image.topicsByName.get(name);
@@ -105,7 +86,7 @@ export function decideCreateTopic(
   if (existing !== undefined) {
     throw new ApiError('TOPIC_ALREADY_EXISTS', `topic "${name}" already exists`);
   }
-  const config = validatedTopicSettings(image, command.config);
+  const config = validatedTopicSettings(command.config);
   const after = topicSettings(config, defaults.topic);
   checkCompactionLags(after);
   decideTieredStorageChange(image, topicId, { before: defaults.topic, after });
@@ -186,18 +167,13 @@ export const replicationFactorOfTopic = ({ partitions: [first] }: LiveTopic): nu
 const isReserved = (name: string): boolean =>
   RESERVED_NAMES.has(name) || name.startsWith(RESERVED_PREFIX);
 
-function checkInternal(image: ClusterImage, name: string): void {
+function checkInternal(name: string): void {
   if (!isReserved(name)) {
     throw new ApiError(
       'INVALID_TOPIC_EXCEPTION',
       `internal topics need a reserved name, not "${name}"`,
     );
   }
-  if (finalizedFeatureLevel(image.features, METADATA_VERSION) >= 1) return;
-  throw new ApiError(
-    'UNSUPPORTED_VERSION',
-    `the internal topic "${name}" needs metadata.version 1: it is created when all nodes run a version that supports it`,
-  );
 }
 
 /** Returns the topic with this name. Throws if it is unknown, or internal. */
@@ -429,10 +405,7 @@ function newPartitions(
 ): (PartitionCreationRecord | PartitionsCreationRecord)[] {
   const { topicId, first, racks } = what;
   const assignment = what.assignment.map((replicas) => sortByLeaderRackRank(replicas, racks));
-  const isMarked =
-    what.isGiven &&
-    finalizedFeatureLevel(image.features, METADATA_VERSION) >= REPLICA_MOVES_FEATURE_LEVEL;
-  const mark = isMarked ? { placedByHand: true } : {};
+  const mark = what.isGiven ? { placedByHand: true } : {};
   const led = assignment.slice(0, defaults.firstElectionsPerEntry).map((replicas, offset) => ({
     ...newPartitionCreationRecord(image, { topicId, partition: first + offset, replicas }),
     ...mark,
@@ -475,45 +448,11 @@ export function newPartitionCreationRecord(
   };
 }
 
-/**
- * Validates topic settings, and returns the texts to store. Throws if some nodes would not
- * understand a value.
- */
-export function validatedTopicSettings(
-  image: ClusterImage,
+/** Validates topic settings, and returns the texts to store. */
+export const validatedTopicSettings = (
   given: ReadonlyMap<string, string>,
-): ReadonlyMap<string, string> {
-  const level = finalizedFeatureLevel(image.features, METADATA_VERSION);
-  return new Map(
-    [...given].map(([name, text]) => {
-      const checked = checkTopicSetting(name, text);
-      // Older brokers accept `cleanup.policy=compact,delete`, but not `delete,compact`.
-      const isReordered = level < ALL_TOPIC_SETTINGS_LEVEL && checked === 'delete,compact';
-      const value = isReordered ? 'compact,delete' : checked;
-      const needed = levelNeeded(name, value);
-      if (level >= needed) return [name, value];
-      throw new ApiError(
-        'UNSUPPORTED_VERSION',
-        `${name}=${value.slice(0, 100)} needs ${METADATA_VERSION} ${needed}: it is possible when all nodes run a ` +
-          'version that supports it',
-      );
-    }),
-  );
-}
-
-function levelNeeded(name: string, value: string): number {
-  // Schema validation needs all brokers upgraded, because an older leader would ignore the setting.
-  if (name.endsWith('.schema.validation') && !['off', 'false'].includes(value))
-    return SCHEMA_REGISTRY_FEATURE_LEVEL;
-  if (name === SCHEMA_CONTEXT_SETTING && value !== 'default') return SCHEMA_CONTEXTS_FEATURE_LEVEL;
-  if (name === 'topic.frozen' && value === 'true') return TOPIC_FREEZE_AND_TRUNCATE_FEATURE_LEVEL;
-  if (name === 'min.insync.racks' && value !== '1') return RACK_SETTINGS_FEATURE_LEVEL;
-  if (name === 'leader.preferred.racks' && value !== '') return RACK_SETTINGS_FEATURE_LEVEL;
-  if (value.length > OLDER_VALUE_MAX) return ALL_TOPIC_SETTINGS_LEVEL;
-  if (name !== CLEANUP_POLICY_SETTING_NAME || value === 'delete') return 0;
-  // An older broker that does not know this `cleanup.policy` would delete old segments.
-  return value === '' ? ALL_TOPIC_SETTINGS_LEVEL : COMPACTION_FEATURE_LEVEL;
-}
+): ReadonlyMap<string, string> =>
+  new Map([...given].map(([name, text]) => [name, checkTopicSetting(name, text)]));
 
 function checkCompactionLags({ minCompactionLagMs, maxCompactionLagMs }: TopicSettings): void {
   if (minCompactionLagMs <= maxCompactionLagMs) return;
@@ -627,7 +566,7 @@ export function decideAlterTopicConfig(
 ): ControllerDecision<EmptyAnswer> {
   const topic = topicNamed(image, command.topic);
   const { unset } = command;
-  const set = validatedTopicSettings(image, command.set);
+  const set = validatedTopicSettings(command.set);
   if (topic.internal) checkKeepsState(topic.name, [...set.keys(), ...unset]);
   for (const name of unset) {
     checkTopicSettingName(name);

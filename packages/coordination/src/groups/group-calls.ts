@@ -113,7 +113,7 @@ export interface MirrorOffsetSyncRound {
 export interface CopyMirroredOffsetsRequest extends MirrorOffsetSyncRound {
   readonly group: string;
   readonly topicId: string;
-  /** The group's committed offsets in the source cluster. -1 deletes an offset (from metadata.version 17 on). */
+  /** The group's committed offsets in the source cluster. -1 deletes an offset . */
   readonly offsets: readonly (Pick<CommittedOffset, 'partition' | 'offset' | 'metadata'> & {
     readonly isPermanent?: boolean;
   })[];

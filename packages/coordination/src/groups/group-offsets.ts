@@ -138,8 +138,7 @@ export class GroupOffsets {
       retentionMs === undefined ? -1 : Math.min(now.wallMs + retentionMs, OFFSET_NEVER_EXPIRES_MS);
     // Only version 1 of the offset record has an expiry time, but it lacks the topic id that
     // detects a re-created topic. So avoid that version for offsets that never expire.
-    const isPermanent =
-      expireTimestamp === OFFSET_NEVER_EXPIRES_MS && this.#topics.hasTimelines?.() === true;
+    const isPermanent = expireTimestamp === OFFSET_NEVER_EXPIRES_MS;
     const version = retentionMs === undefined || isPermanent ? undefined : EXPIRING_VERSION;
     const bindings = new Map<string, readonly CoordinatorRecord[]>();
     const user = request.user === ANONYMOUS_USER_NAME ? '' : (request.user ?? '');

@@ -68,9 +68,7 @@ export class MirroredGroupOffsetManager {
       const known = stored?.isOf(topicId) === true ? stored.get(partition) : undefined;
       const isOwn = known !== undefined && stored?.originOf(partition) !== 'mirror';
       const wasPermanent = known?.expiresMs === OFFSET_NEVER_EXPIRES_MS;
-      const isPermanent =
-        (copied.isPermanent === true && topics.hasTimelines?.() === true) ||
-        (isOwn && wasPermanent);
+      const isPermanent = copied.isPermanent === true || (isOwn && wasPermanent);
       if (offset < 0) {
         if (known && !isOwn && !pending.has(key))
           records.push(encodeCoordinatorRecord(offsetCommitRecord, key));

@@ -23,8 +23,6 @@ export interface TopicCatalog {
   isMirrored?(topicId: string): boolean;
   /** Whether the topic is a mirror's copy, and not yet promoted. Default: false. */
   isReadOnly?(topicId: string): boolean;
-  /** Whether the cluster is at metadata.version 17 or later. Default: false. */
-  hasTimelines?(): boolean;
   /** Returns an error if offsets and queue state in the topic may not change now, as during a cluster switchover. */
   stateChangeRefusal?(topicId: string, action: string): CallRefusal | undefined;
 }

@@ -28,7 +28,7 @@ export interface IdempotencyKeyCalls {
     { readonly key: string; readonly expected?: string | undefined; readonly value: string },
     string,
   ];
-  /** Returns the key's value, or an empty string if it is unknown. The call needs metadata.version 14. */
+  /** Returns the key's value, or an empty string if it is unknown. */
   get: [{ readonly key: string }, string];
 }
 

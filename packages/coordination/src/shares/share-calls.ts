@@ -175,7 +175,7 @@ export type ShareCoordinatorCalls = {
       readonly topicIds: readonly string[];
       readonly skip: number;
       readonly limit: number;
-      /** Lists one partition's jobs in `state` instead, by offset and without errors. It needs `JOB_NAMES_FEATURE_LEVEL`. */
+      /** Lists one partition's jobs in `state` instead, by offset and without errors. */
       readonly only?:
         | {
             readonly partition: number;

@@ -5,7 +5,6 @@
 import type { NodeComponent } from '@relevo/node/component';
 import type { InterBrokerCalls } from '@relevo/node/peers/inter-broker-calls';
 import { GROUP_MEMBER_STREAM } from '@relevo/node/peers/calls/groups';
-import { legacyMemberStream } from '@relevo/node/peers/member-calls';
 import { INTERNAL_CALLER } from '@relevo/services/core/access';
 import type { Caller } from '@relevo/services/core/caller';
 import type { GroupMemberStreams } from '../group-member-streams.ts';
@@ -39,10 +38,8 @@ export class BrokerHostedGroupConsumers implements NodeComponent {
     const { brokerCalls, groupMembers } = deps;
     this.#deps = {
       ...deps,
-      openMember: brokerCalls.defineStream(
-        GROUP_MEMBER_STREAM,
-        (caller: Caller, stream) => groupMembers.open(INTERNAL_CALLER, stream, caller),
-        legacyMemberStream(brokerCalls),
+      openMember: brokerCalls.defineStream(GROUP_MEMBER_STREAM, (caller: Caller, stream) =>
+        groupMembers.open(INTERNAL_CALLER, stream, caller),
       ),
       onClosed: (consumer) => this.#consumers.delete(consumer),
     };

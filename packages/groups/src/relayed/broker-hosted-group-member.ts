@@ -21,11 +21,6 @@ import type {
   GroupMemberConfig,
   RebalanceStep,
 } from '@relevo/client-core/group/group-member-state-machine';
-import {
-  METADATA_VERSION,
-  USER_OWNERSHIP_FEATURE_LEVEL,
-  finalizedFeatureLevel,
-} from '@relevo/controller/cluster/features';
 import type {
   CommittedOffset,
   ClaimedMembership,
@@ -256,14 +251,7 @@ export class BrokerHostedGroupMember {
       async (heartbeat) =>
         defined((await this.#ask({ heartbeat })).heartbeat, 'the answer to a heartbeat'),
     );
-    const { access, image } = this.#deps;
-    // An older coordinator assigns all topics that match a subscription pattern, without checking
-    // ACLs. So filter out the topics that the client may not read.
-    const mayBeOlder =
-      finalizedFeatureLevel(image().features, METADATA_VERSION) < USER_OWNERSHIP_FEATURE_LEVEL;
-    const topics = answer.assignment?.filter(
-      ({ topic }) => !mayBeOlder || access.allows(this.#caller, 'joinGroup', 'topic', topic),
-    );
+    const topics = answer.assignment;
     return { ...answer, assignment: topics && { topics } };
   }
 

@@ -6,11 +6,6 @@
 import type { BrokerId } from '@relevo/base/ids';
 import { RpcError } from '@relevo/base/ports';
 import type { RpcStreamSender, InjectableIoPorts, TimerHandle } from '@relevo/base/ports';
-import {
-  HTTP_API_FEATURE_LEVEL,
-  METADATA_VERSION,
-  finalizedFeatureLevel,
-} from '@relevo/controller/cluster/features';
 import type { ClusterImage } from '@relevo/controller/image';
 import type { MetadataDelta } from '@relevo/controller/replay';
 import type { NodeComponent } from '@relevo/node/component';
@@ -133,11 +128,7 @@ export class ClusterActivity implements NodeComponent {
     const { image, nodeId, clock, freshness } = this.#deps;
     const { lostMs } = this.#timeline;
     this.#wasInformed = freshness.isInformed;
-    if (
-      this.#timer === undefined ||
-      finalizedFeatureLevel(image().features, METADATA_VERSION) < HTTP_API_FEATURE_LEVEL
-    )
-      return;
+    if (this.#timer === undefined) return;
     for (const { id, fenced } of image().brokers.values()) {
       if (id === nodeId || fenced || this.#senders.has(id)) continue;
       const onMessage = (report: TrafficAndEventsReport): void => {

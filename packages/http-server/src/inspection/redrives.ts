@@ -11,11 +11,6 @@ import type { Crc32c } from '@relevo/base/ports';
 import { jobCopyHeaders } from '@relevo/client-core/work/job-copy';
 import type { JobCopyOffsetLink, FailedRecord } from '@relevo/client-core/work/job-copy';
 import { RedriveTargetTopicGuard } from '@relevo/client-core/work/redrive-target-topic-guard';
-import {
-  METADATA_VERSION,
-  REDRIVE_MARKS_LEVEL,
-  finalizedFeatureLevel,
-} from '@relevo/controller/cluster/features';
 import type { ClusterImage, LiveTopic } from '@relevo/controller/image';
 import { isCompacted } from '@relevo/controller/settings/topic-config';
 import type {
@@ -43,7 +38,7 @@ import { checkTopicHasPartition } from '../stateless/record-pager.ts';
 import type { RecordPager } from '../stateless/record-pager.ts';
 import { redriveBacklogs, redriveProgressGroupId } from './redrive-positions.ts';
 import type { RedriveBacklog } from './redrive-positions.ts';
-import { RedriveBatches, deadLetterErrorFilterOf } from './redrive-batches.ts';
+import { RedriveBatches } from './redrive-batches.ts';
 import type { RedriveSelection, RedriveBatch } from './redrive-batches.ts';
 import type { ThrottledPartitionScanner } from './throttled-partition-scanner.ts';
 
@@ -107,18 +102,9 @@ export class RedriveService {
   }
 
   async run(caller: Caller, request: RedriveRequest): Promise<RedriveResult> {
-    const { access, pages, image } = this.#deps;
+    const { access, pages } = this.#deps;
     const topic = await pages.open(caller, request.topic);
     for (const { partition } of request.letters ?? []) checkTopicHasPartition(topic, partition);
-    const needsMarks = (deadLetterErrorFilterOf(request) ?? request.letters) !== undefined;
-    if (
-      needsMarks &&
-      finalizedFeatureLevel(image().features, METADATA_VERSION) < REDRIVE_MARKS_LEVEL
-    )
-      throw new ApiError(
-        'UNSUPPORTED_VERSION',
-        `choosing among dead letters needs metadata.version ${REDRIVE_MARKS_LEVEL}: finish the upgrade of all nodes first`,
-      );
     if (!request.execute) return this.#processInChunks(topic, request);
     const id = redriveProgressGroupId(topic, request.group);
     access.check(caller, 'commitOffsets', 'transactionalId', id);

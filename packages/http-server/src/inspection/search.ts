@@ -19,7 +19,7 @@ import type {
   SearchRequest,
   SearchSkippedOffsetRange,
 } from '@relevo/node/peers/calls/search';
-import { LEGACY_SEARCH_CALL, SEARCH_CALL } from '@relevo/node/peers/calls/search';
+import { SEARCH_CALL } from '@relevo/node/peers/calls/search';
 import { partitionForKey } from '@relevo/record/murmur2';
 import type { AccessControl } from '@relevo/services/core/access';
 import type { Caller } from '@relevo/services/core/caller';
@@ -58,22 +58,7 @@ export class RecordSearch {
   constructor(deps: RecordSearchDeps) {
     this.#deps = deps;
     const here = (request: LeaderSearchRequest): Promise<SearchResult> => this.#attempt(request);
-    // Answer OLD_SEARCH, the search RPC of older brokers, but never call it: their implementation
-    // can miss matches. Instead, this broker fetches their records and filters them itself.
-    deps.brokerCalls.define(LEGACY_SEARCH_CALL, here, { lane: 'search' });
-    const there = deps.brokerCalls.define(SEARCH_CALL, here, { lane: 'search' });
-    this.#atLeader = (leader, request, deadlineMs) =>
-      there(leader, request, deadlineMs).then(
-        (found) =>
-          found.decodeErrors === undefined && (request.decodeAs || request.filter.field)
-            ? here(request)
-            : found,
-        (error: unknown) => {
-          if (error instanceof ApiError && error.code === 'UNSUPPORTED_VERSION')
-            return here(request);
-          throw error;
-        },
-      );
+    this.#atLeader = deps.brokerCalls.define(SEARCH_CALL, here, { lane: 'search' });
   }
 
   async run(

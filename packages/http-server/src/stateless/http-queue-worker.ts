@@ -150,7 +150,7 @@ export class HttpQueueWorker {
   ): Promise<void> {
     const { access, image, topics, sharesOfLeaders } = this.#deps;
     access.check(caller, 'takeJobs', 'group', group);
-    const action = topics.refusal(caller, 'takeJobs', at) ?? validateJobAction(given, image());
+    const action = topics.refusal(caller, 'takeJobs', at) ?? validateJobAction(given);
     const refusal = await new Promise<Refusal | undefined>((done) => {
       if ('code' in action) return done(action);
       const acknowledgements = [

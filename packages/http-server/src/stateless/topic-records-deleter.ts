@@ -3,11 +3,6 @@ import { defined } from '@relevo/base/assert';
 import { ApiError } from '@relevo/base/errors';
 import { NO_BROKER } from '@relevo/base/ids';
 import type { BrokerId } from '@relevo/base/ids';
-import {
-  METADATA_VERSION,
-  TOPIC_PURGE_FEATURE_LEVEL,
-  finalizedFeatureLevel,
-} from '@relevo/controller/cluster/features';
 import type { ClusterImage } from '@relevo/controller/image';
 import { partitionImage } from '@relevo/controller/metadata/partition-image';
 import type { InterBrokerCall, InterBrokerCalls } from '@relevo/node/peers/inter-broker-calls';
@@ -56,10 +51,6 @@ export class TopicRecordsDeleter {
   ): Promise<PartitionSearchRange[]> {
     const { access, relay, pages, image, nodeId } = this.#deps;
     access.check(caller, 'deleteRecords', 'topic', name);
-    if (finalizedFeatureLevel(image().features, METADATA_VERSION) < TOPIC_PURGE_FEATURE_LEVEL) {
-      const message = `emptying a topic needs metadata.version ${TOPIC_PURGE_FEATURE_LEVEL}: finish the upgrade of all nodes first`;
-      throw new ApiError('UNSUPPORTED_VERSION', message);
-    }
     const topic = await relay.producer.topic(name, []);
     // Look up all end offsets before deleting, so that a retried deletion does not remove records
     // that were written meanwhile. If any partition has no leader now, nothing is deleted.

@@ -1,7 +1,6 @@
 /** ApiVersions: the first request of most clients. They use the highest versions that both sides know. */
 import { ApiError } from '@relevo/base/errors';
 import type { Logger } from '@relevo/base/ports';
-import { SHARE_GROUPS_LEVEL, TRANSACTIONS_LEVEL } from '@relevo/controller/cluster/features';
 import { responseFrame } from '@relevo/kafka-protocol/frames';
 import type { ApiVersionsRequest } from '@relevo/kafka-protocol/gen/api-versions-request';
 import {
@@ -23,21 +22,20 @@ import { kafkaErrorCode } from '../error-numbers.ts';
 import type { ClientWorkarounds } from '../workarounds.ts';
 
 /**
- * The Kafka feature flags that ApiVersions reports. Each is reported as enabled (finalized) at its
- * `level` if the cluster's `metadata.version` is at least its `from`. One that `isFixed`
- * has no lower level.
+ * The Kafka feature flags that ApiVersions reports. Each is enabled (finalized) at its `level`.
+ * One that `isFixed` has no lower level.
  */
 const FEATURES = [
   // Enables the consumer group protocol of KIP-848.
-  { name: 'group.version', level: 1, from: 0 },
+  { name: 'group.version', level: 1 },
   // Enables the transaction protocol of KIP-890, which bumps the producer epoch in each
   // transaction.
-  { name: 'transaction.version', level: 2, from: TRANSACTIONS_LEVEL },
+  { name: 'transaction.version', level: 2 },
   // Enables share groups (KIP-932).
-  { name: 'share.version', level: 1, from: SHARE_GROUPS_LEVEL },
+  { name: 'share.version', level: 1 },
   // Tools such as Kafbat UI take this for the version of Kafka. It is on Kafka's scale, not on that
   // of Relevo's own `metadata.version`: 28 is 4.2-IV0, with share groups. 29 adds streams groups.
-  { name: 'metadata.version', level: 28, from: SHARE_GROUPS_LEVEL, isFixed: true },
+  { name: 'metadata.version', level: 28, isFixed: true },
 ];
 
 /** The first ApiVersions version in which clients send their software's name and version. */
@@ -92,9 +90,8 @@ export const kafkaApiVersionsApi = (deps: ApiVersionsDeps): KafkaApi =>
         // This epoch must rise when features change, because clients trust the highest one they
         // see.
         finalizedFeaturesEpoch: metadataVersion,
-        finalizedFeatures: FEATURES.filter(({ from }) => metadataVersion >= from).map(
-          ({ name, level }) =>
-            finalizedFeatureKey({ name, minVersionLevel: level, maxVersionLevel: level }),
+        finalizedFeatures: FEATURES.map(({ name, level }) =>
+          finalizedFeatureKey({ name, minVersionLevel: level, maxVersionLevel: level }),
         ),
       });
     },

@@ -3,6 +3,7 @@
  * this one. All clients share two streams to each broker: one for Produce requests, which
  * back-pressure can pause, and one for everything else.
  */
+import { RPC_MESSAGE_BYTES_MAX } from '@relevo/base/limits';
 import { errorMessageOf } from '@relevo/base/errors';
 import type { BrokerId } from '@relevo/base/ids';
 import { createRpcRoute } from '@relevo/base/ports';
@@ -23,6 +24,8 @@ import type { ProduceRequestHandler } from '@relevo/services/core/produce-reques
 import { FORWARDING_ENVELOPE_BYTES, kafkaCaller } from '../api.ts';
 import type { KafkaApi, KafkaCall, KafkaClientState } from '../api.ts';
 
+const FORWARDED_BYTES_MAX = RPC_MESSAGE_BYTES_MAX - FORWARDING_ENVELOPE_BYTES;
+
 export type KafkaForwardingOutcome<Response> =
   | {
       readonly kind: 'answered';
@@ -36,7 +39,7 @@ export type KafkaForwardingOutcome<Response> =
 
 export interface KafkaRequestForwarderDeps {
   readonly logger: Logger;
-  readonly brokerCalls: Pick<InterBrokerCalls, 'link' | 'messageBytesMax'>;
+  readonly brokerCalls: Pick<InterBrokerCalls, 'link'>;
   readonly produces: ProduceRequestHandler;
   readonly apis: ReadonlyMap<number, KafkaApi>;
 }
@@ -76,7 +79,7 @@ export class KafkaRequestForwarder {
     done: (answer: KafkaForwardingOutcome<unknown>) => void,
   ): () => void {
     const message = api.request.encode(request, call.version);
-    if (message.length > this.#bytesMax) {
+    if (message.length > FORWARDED_BYTES_MAX) {
       let isWanted = true;
       queueMicrotask(() => {
         if (isWanted) done({ kind: 'lost' });
@@ -105,10 +108,6 @@ export class KafkaRequestForwarder {
       release();
       cancel();
     };
-  }
-
-  get #bytesMax(): number {
-    return this.#deps.brokerCalls.messageBytesMax - FORWARDING_ENVELOPE_BYTES;
   }
 
   // ----------------------------------------------------------------------- for other brokers
@@ -173,7 +172,7 @@ export class KafkaRequestForwarder {
       api.serve(request, { caller, client, version, onGone }, (response, onSent) => {
         stops.delete(id);
         const isTooLarge =
-          response !== undefined && api.response.sizeOf(response, version) > this.#bytesMax;
+          response !== undefined && api.response.sizeOf(response, version) > FORWARDED_BYTES_MAX;
         const bytes =
           response === undefined || isTooLarge ? undefined : api.response.encode(response, version);
         onSent?.();

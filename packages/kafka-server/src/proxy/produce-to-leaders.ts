@@ -20,6 +20,7 @@ import type {
   ProduceResponse,
   TopicProduceResponse,
 } from '@relevo/kafka-protocol/gen/produce-response';
+import { BATCH_SIZE_LIMIT } from '@relevo/controller/cluster/size-limits';
 import type { ProxyTargetBrokerChooser } from '@relevo/services/core/proxy-target-broker-chooser';
 import type { KafkaApi, KafkaCall, KafkaClientState, SendKafkaResponse } from '../api.ts';
 import { kafkaErrorCode } from '../error-numbers.ts';
@@ -106,7 +107,7 @@ class ProxiedProduce {
    */
   #withoutTooLarge(): readonly TopicProduceData[] {
     const { topicData } = this.#request;
-    const { bytes, advice } = this.#context.routing.batchLimit;
+    const { bytes, advice } = BATCH_SIZE_LIMIT;
     const isTooLarge = (one: PartitionProduceData): boolean => sizeOf(one) > bytes;
     if (!topicData.some(({ partitionData }) => partitionData.some(isTooLarge))) return topicData;
     this.#results.push(

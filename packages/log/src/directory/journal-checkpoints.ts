@@ -84,11 +84,11 @@ export class JournalCheckpoints {
    * last.
    */
   replayUnopened(max: number, isDue: (log: LogFoundInJournal) => boolean): void {
-    const { journal, opening, names } = this.#parts;
+    const { journal, opening } = this.#parts;
     let replayed = 0;
     const rank = (log: LogFoundInJournal): number => (this.#unreplayable.has(log) ? 1 : 0);
     for (const log of [...journal.found.values()].filter(isDue).sort((a, b) => rank(a) - rank(b))) {
-      if (log.isDamaged || opening.has(log.name) || names.isProvisional(log)) continue;
+      if (log.isDamaged || opening.has(log.name)) continue;
       if (replayed++ === max) return;
       try {
         runStepsBlocking(this.replay(log.name));

@@ -8,7 +8,6 @@
  * it has `orders-0`. Names are compared with the listing of the data directory instead.
  */
 import type { DirectoryEntry, Disk } from '@relevo/base/ports';
-import { META_PROPERTIES_FILE } from './file-names.ts';
 import {
   hashedDirectoryName,
   isHashedDirectoryName,
@@ -26,15 +25,12 @@ export class PartitionDirectoryNamer {
   readonly #taken: Set<string> = new Set();
   /** Counts the directory names with capital letters, keyed by lower-case name, to detect case collisions. */
   readonly #withCapitals: Map<string, number> = new Map();
-  readonly #ignoresCase: boolean;
   /** Whether any directory name contains a hash of its topic name. If none does, most look-ups can skip hashing. */
   #hasDigests = false;
-  #isUsualNeeded: () => boolean = () => false;
 
   /** `root`: the data directory. `listing`: its content. */
   constructor(disk: Disk, root: string, listing: readonly DirectoryEntry[] = disk.list(root)) {
     for (const { name } of listing) this.#take(name);
-    this.#ignoresCase = disk.exists(`${root}/${META_PROPERTIES_FILE.toUpperCase()}`);
   }
 
   /** Returns the name of the partition's directory. If none exists yet, returns the name to create it under. */
@@ -44,17 +40,7 @@ export class PartitionDirectoryNamer {
     if (!this.#hasDigests && this.#isPortable(usual)) return usual;
     const other = hashedDirectoryName(topic, partition);
     if (this.#taken.has(other)) return other;
-    return this.#isPortable(usual) || (!this.#ignoresCase && this.#isUsualNeeded()) ? usual : other;
-  }
-
-  /**
-   * Whether the log has no directory yet, and would now get a name that is unsafe on macOS or
-   * Windows. Such names are only chosen while a downgrade to an older Relevo version must remain
-   * possible.
-   */
-  isProvisional(log: TopicPartition): boolean {
-    const directory = this.of(log);
-    return !this.#taken.has(directory) && !this.#isPortable(directory);
+    return this.#isPortable(usual) ? usual : other;
   }
 
   /** Reserves and returns the name of the partition's directory. Call it before creating the directory. */
@@ -70,15 +56,6 @@ export class PartitionDirectoryNamer {
    */
   release(directory: string): void {
     if (this.#taken.delete(directory)) this.#count(directory, -1);
-  }
-
-  /**
-   * Keeps a downgrade possible while `isNeeded` returns true. Older Relevo versions expect
-   * directories named `TOPIC-N`. So on a case-sensitive disk, new directories get that name even if
-   * it would be unsafe on macOS or Windows.
-   */
-  keepUsualWhile(isNeeded: () => boolean): void {
-    this.#isUsualNeeded = isNeeded;
   }
 
   #isPortable(directory: string): boolean {

@@ -135,7 +135,7 @@ async function forecast(
     })),
   );
   const warnings: string[] = [];
-  // Ask the brokers where the logs can be truncated. Older brokers cannot answer: warn and go on.
+  // Ask the brokers where the logs can be truncated. If one cannot answer, warn and go on.
   const reachable = async (wanted: readonly number[]): Promise<readonly number[]> => {
     const offsets = await undefinedOnApiError(safeTruncationOffsets(deps, id, wanted, cut));
     if (offsets === undefined)

@@ -16,7 +16,6 @@ import { NO_BROKER, uuid, uuidFromBytes } from '@relevo/base/ids';
 import type { BrokerId } from '@relevo/base/ids';
 import { createRpcRoute } from '@relevo/base/ports';
 import type { InjectableIoPorts, RpcRoute } from '@relevo/base/ports';
-import { supportsTopicFreezeAndTruncate } from '@relevo/controller/cluster/features';
 import type { ClusterImage } from '@relevo/controller/image';
 import { unpromotedMirrorTopic } from '@relevo/controller/parts/mirrors';
 import { topicTimelineOf } from '@relevo/controller/metadata/topic-image';
@@ -41,7 +40,6 @@ import type {
 } from '../broker-services.ts';
 import { groupBy } from '../copy-support.ts';
 import { answerRegistryQuestion } from '../source-registry.ts';
-import { NEEDS_RELEVO_SOURCE_MESSAGE } from './ask-source.ts';
 import { AclFilteredInternalTopicReader } from './acl-filtered-internal-topic-reader.ts';
 import type { AclFilteredInternalTopicReaderDeps } from './acl-filtered-internal-topic-reader.ts';
 
@@ -123,8 +121,6 @@ export class FailoverPointSnapshotter {
     const { freshness, clock } = this.#deps;
     await freshness.untilCurrent();
     const image = this.#deps.image();
-    if (!supportsTopicFreezeAndTruncate(image))
-      throw new ApiError('UNSUPPORTED_VERSION', NEEDS_RELEVO_SOURCE_MESSAGE);
     const topics = topicsNamed(image, question.topics).filter(({ name }) =>
       allows('listOffsets', 'topic', name),
     );

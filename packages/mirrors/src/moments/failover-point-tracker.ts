@@ -14,7 +14,6 @@
 import { shellOption } from '@relevo/base/shell-words';
 import { errorMessageOf } from '@relevo/base/errors';
 import { Semaphore } from '@relevo/base/semaphore';
-import { supportsTopicFreezeAndTruncate } from '@relevo/controller/cluster/features';
 import type { FailoverPointCommit } from '@relevo/controller/mirrors/mirror-changes';
 import { NO_FAILOVER_POINT } from '@relevo/controller/mirrors/mirror-moments';
 import {
@@ -131,12 +130,8 @@ export class FailoverPointTracker {
 
   /** Starts the work that is due. Call it regularly. */
   run(mirror: MirrorEntry): void {
-    const { image, clock } = this.#deps;
-    if (
-      !supportsTopicFreezeAndTruncate(image()) ||
-      mirror.isPaused ||
-      this.#entries().some(awaitsMirrorTruncation)
-    ) {
+    const { clock } = this.#deps;
+    if (mirror.isPaused || this.#entries().some(awaitsMirrorTruncation)) {
       this.#reachedMs = clock.monotonicMs();
       return;
     }

@@ -1,20 +1,12 @@
 /** Checks the source's Kafka API versions: can this cluster mirror it, and with which limitations? */
 import { ZERO_UUID } from '@relevo/base/ids';
-import {
-  METADATA_VERSION,
-  TOPIC_FREEZE_AND_TRUNCATE_FEATURE_LEVEL,
-  supportsTopicFreezeAndTruncate,
-} from '@relevo/controller/cluster/features';
-import type { ClusterImage } from '@relevo/controller/image';
 import { apiVersionsRequest } from '@relevo/kafka-protocol/gen/api-versions-request';
-import { ApiVersionsApi, FetchApi, MetadataApi } from '@relevo/kafka-protocol/gen/apis';
+import { ApiVersionsApi, FetchApi } from '@relevo/kafka-protocol/gen/apis';
 import type { MirrorValidationFindings, MirrorLink } from '../mirror-link.ts';
 import { supportsApiVersion } from '../source/connection.ts';
-import { TOKEN_SASL_MECHANISMS } from '../source/login.ts';
 import type { SourceTopic } from '../source/source.ts';
 
 export async function checkMirrorSourceApiVersions(
-  image: ClusterImage,
   { name, source }: MirrorLink,
   topics: readonly SourceTopic[],
 ): Promise<MirrorValidationFindings> {
@@ -29,13 +21,8 @@ export async function checkMirrorSourceApiVersions(
     warnings.push(
       `the source reports no diverging epoch (Fetch 12): a log that is rewritten there is noticed only by its records, so run "relevo mirror verify ${name}" before the promotion`,
     );
-  const suitsOldNodes =
-    checksEpochs &&
-    supportsApiVersion(apiKeys, MetadataApi, 10) &&
-    !TOKEN_SASL_MECHANISMS.includes(source.mechanism);
-  const blocker = `this source's version or login needs ${METADATA_VERSION} ${TOPIC_FREEZE_AND_TRUNCATE_FEATURE_LEVEL}: upgrade all nodes, and remove metadata.version.max if it is set`;
   return {
     warnings,
-    blockers: suitsOldNodes || supportsTopicFreezeAndTruncate(image) ? [] : [blocker],
+    blockers: [],
   };
 }

@@ -1,12 +1,6 @@
 /** Imports the state of a source cluster's consumer groups, share groups and MQTT sessions into this cluster. */
 import type { Timers } from '@relevo/base/ports';
 import { nextTurn } from '@relevo/base/sleep';
-import {
-  JOB_CONTROL_FEATURE_LEVEL,
-  METADATA_VERSION,
-  supportsTopicFreezeAndTruncate,
-  finalizedFeatureLevel,
-} from '@relevo/controller/cluster/features';
 import { awaitsMirrorTruncation } from '@relevo/controller/parts/mirrors';
 import type { MirroredTopic } from '@relevo/controller/parts/mirrors';
 import {
@@ -66,7 +60,6 @@ export class MirroredStateImportRunner {
     state: ReadonlyMap<string, Uint8Array>,
     topics: readonly MirroredTopic[],
   ): Promise<string[]> {
-    if (!supportsTopicFreezeAndTruncate(this.#deps.image())) return [];
     const parts = groupBy(topics, ({ phase }) => phase).filter(
       ([phase]) => phase === 'promoting' || phase === 'rewinding',
     );
@@ -127,9 +120,7 @@ export class MirroredStateImportRunner {
 
   /** Warns of share groups whose settings in the source cluster would not take effect in this cluster. */
   async compareSettings(link: MirrorLink, topics: ReadonlySet<string>): Promise<string[]> {
-    return supportsTopicFreezeAndTruncate(this.#deps.image())
-      ? notesOf(await previewShareGroupSettingsCopy(this.#deps, link, topics))
-      : [];
+    return notesOf(await previewShareGroupSettingsCopy(this.#deps, link, topics));
   }
 
   /** Given all group offsets of the source, warns of offsets that were copied earlier but are gone there. */
@@ -148,7 +139,7 @@ export class MirroredStateImportRunner {
     entries: readonly MirroredStateEntry<'queue' | 'offset'>[],
   ): Promise<string[]> {
     const part = topics.filter(({ phase }) => phase === 'mirroring');
-    if (part.length === 0 || !supportsTopicFreezeAndTruncate(this.#deps.image())) return [];
+    if (part.length === 0) return [];
     const scope = await this.#scopeOf(
       link,
       part,
@@ -234,13 +225,7 @@ export class MirroredStateImportRunner {
     scope: StateScope,
     entries: readonly MirroredStateEntry<'schedule'>[],
   ): Promise<StateFinding[]> {
-    if (
-      finalizedFeatureLevel(this.#deps.image().features, METADATA_VERSION) >=
-      JOB_CONTROL_FEATURE_LEVEL
-    )
-      return sendMirroredStateToCoordinators(this.#deps, scope, SCHEDULES_TOPIC, entries, () => 0);
-    const text = `these schedules do not carry over, because they need ${METADATA_VERSION} ${JOB_CONTROL_FEATURE_LEVEL}`;
-    return entries.map(({ name }) => ({ text, subject: name }));
+    return sendMirroredStateToCoordinators(this.#deps, scope, SCHEDULES_TOPIC, entries, () => 0);
   }
 
   async #send(

@@ -1,11 +1,6 @@
 /** Lets operators inspect MQTT clients and delete their sessions, through any broker. */
 import { ApiError } from '@relevo/base/errors';
 import { brokerId } from '@relevo/base/ids';
-import {
-  METADATA_VERSION,
-  USER_OWNERSHIP_FEATURE_LEVEL,
-  finalizedFeatureLevel,
-} from '@relevo/controller/cluster/features';
 import type { MqttSessionCalls, StoredMqttClient } from '@relevo/coordination/mqtt/session-calls';
 import { MQTT_CLIENTS_PER_PAGE_MAX } from '@relevo/domain/mqtt-clients';
 import type {
@@ -103,13 +98,9 @@ export class MqttClientAdmin {
    * switchover.
    */
   async delete(caller: Caller, clientId: string): Promise<void> {
-    const { access, image, freshness } = this.#deps;
+    const { access, freshness } = this.#deps;
     access.check(caller, 'deleteMqttSession', 'cluster');
     await freshness.untilCurrent();
-    if (finalizedFeatureLevel(image().features, METADATA_VERSION) < USER_OWNERSHIP_FEATURE_LEVEL) {
-      const message = `deleting an MQTT session needs ${METADATA_VERSION} ${USER_OWNERSHIP_FEATURE_LEVEL}: upgrade all nodes first`;
-      throw new ApiError('UNSUPPORTED_VERSION', message);
-    }
     await access.audited(caller, 'deleteMqttSession', { clientId }, this.#delete(clientId));
   }
 

@@ -32,11 +32,7 @@ import {
   schemaViolationError,
   choosePartitionForMqttRecord,
 } from './publisher.ts';
-import {
-  callMqttSessionCoordinator,
-  supportsSessionEpochs,
-  mqttSessionLostError,
-} from './session-store.ts';
+import { callMqttSessionCoordinator, mqttSessionLostError } from './session-store.ts';
 import { MqttSession } from './session.ts';
 import type { MqttSessionDeps } from './session.ts';
 import { isSharedSubscription } from './subscriptions.ts';
@@ -240,12 +236,9 @@ export class MqttConnectionRegistry {
       // Each connection of a client gets a higher epoch, so that partition leaders can refuse
       // writes from its older connections. The epoch is at least the current time in ms, so it
       // increases even if the session that held the previous epoch was deleted.
-      const epoch =
-        supportsSessionEpochs(this.#deps) || previous?.epoch !== undefined
-          ? Math.max((previous?.epoch ?? 0) + 1, Math.floor(clock.wallMs()))
-          : 0;
+      const epoch = Math.max((previous?.epoch ?? 0) + 1, Math.floor(clock.wallMs()));
       const wanted = {
-        client: epoch > 0 ? { ...client, epoch } : client,
+        client: { ...client, epoch },
         replaces: previous?.connection,
         cleanStart,
         // Give the will message a higher fencing epoch than its connection, so that the partition

@@ -1,6 +1,5 @@
 /** Creates the MQTT services. Every broker has them, as any may coordinate sessions. They are idle until used. */
 import { BATCH_BYTES_MAX } from '@relevo/base/limits';
-import { MQTT_FEATURE_LEVEL } from '@relevo/controller/cluster/features';
 import { isTopicFrozen } from '@relevo/controller/topics/topic-state';
 import { RetainedMessageShard } from '@relevo/coordination/mqtt/retained-shard';
 import type {
@@ -70,7 +69,6 @@ export function createMqttServices(
   const replicationSetting = 'offsets.topic.replication.factor';
   const internal = {
     brokerId: node.nodeId,
-    level: MQTT_FEATURE_LEVEL,
     replicationFactor: config[replicationSetting],
     segmentBytes: SEGMENT_BYTES,
     topicConfig: { 'max.message.bytes': String(BATCH_BYTES_MAX) },

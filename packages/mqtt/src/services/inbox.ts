@@ -35,7 +35,6 @@ import {
 import { PendingRetainedLookups } from './retained-backlog.ts';
 import type { PendingRetainedQuery } from './retained-backlog.ts';
 import type { RetainedMessages } from './retained-messages.ts';
-import { supportsSessionEpochs } from './session-store.ts';
 import type { MqttPartitionFeedListener, MqttSubscription } from './subscription.ts';
 
 /**
@@ -108,7 +107,7 @@ export class SessionInbox implements MqttPartitionFeedListener {
     return {
       positions,
       topics: this.#topics,
-      retained: this.#retained.stored(supportsSessionEpochs(this.#deps)),
+      retained: this.#retained.stored(),
       missedRecords: this.#missedRecords,
     };
   }

@@ -7,11 +7,6 @@ import { partitionName } from '@relevo/base/ids';
 import type { Uuid } from '@relevo/base/ids';
 import type { Logger } from '@relevo/base/ports';
 import { sleep } from '@relevo/base/sleep';
-import {
-  EPOCH_END_LOOKUP_FEATURE_LEVEL,
-  METADATA_VERSION,
-  finalizedFeatureLevel,
-} from '@relevo/controller/cluster/features';
 import type { ClusterImage, LiveTopic } from '@relevo/controller/image';
 import type { RetainedMessageCalls } from '@relevo/coordination/mqtt/retained-shard';
 import type { MqttPartitionOffsets } from '@relevo/coordination/mqtt/session-calls';
@@ -124,9 +119,7 @@ export class MqttBackingTopicStore {
    * has no stored offset for it. Normally this skips the records that came from the backup.
    */
   async restoredStart(partition: MqttLogPartition): Promise<number> {
-    const { image, offsets, mapping } = this.#deps;
-    if (finalizedFeatureLevel(image().features, METADATA_VERSION) < EPOCH_END_LOOKUP_FEATURE_LEVEL)
-      return 0;
+    const { offsets, mapping } = this.#deps;
     const topic = await this.open(partition.topic);
     const firstName = topicNameAtCreation(topic);
     if (firstName === topic.name && topic.history.origin === 'creation') return 0;
@@ -153,8 +146,6 @@ export class MqttBackingTopicStore {
   async softDeletedEndOffsets(names: ReadonlySet<string>): Promise<MqttPartitionOffsets> {
     const { image, offsets, logger } = this.#deps;
     const ends: Record<string, number> = {};
-    if (finalizedFeatureLevel(image().features, METADATA_VERSION) < EPOCH_END_LOOKUP_FEATURE_LEVEL)
-      return ends;
     const topics = [...image().storedTopics.values()].filter((topic) =>
       isDeletedTopicRestorable(topic, names),
     );

@@ -19,7 +19,6 @@ import { SEND_TIMEOUT_DEFAULT_MS } from '@relevo/services/relay/proxy-producer';
 import { splitIntoBatches } from '@relevo/services/relay/portions';
 import { unpackMqttRecord } from './messages.ts';
 import type { SessionPublisherDeps } from './publisher.ts';
-import { supportsSessionEpochs } from './session-store.ts';
 
 const BATCH_BYTES = 1024 * 1024;
 
@@ -134,7 +133,7 @@ export class MqttWillAndQos2TopicWriter {
       batchBytes: Infinity,
     });
     const writers = entries.map((entry) => [entry.clientId, entry.epoch ?? 0] as const);
-    const fence = supportsSessionEpochs(this.#deps) ? { writers } : undefined;
+    const fence = { writers };
     const call = { acks: -1, fence, endMs: clock.monotonicMs() + SEND_TIMEOUT_DEFAULT_MS };
     const numbers = {
       partition,

@@ -23,7 +23,7 @@ import type { ProxyPartitionBatchSender } from '@relevo/services/relay/proxy-par
 import type { MeasuredRecord } from '@relevo/services/relay/partition-writes';
 import { SEND_TIMEOUT_DEFAULT_MS } from '@relevo/services/relay/proxy-producer';
 import type { ProduceConsumeProxy } from '@relevo/services/relay/produce-consume-proxy';
-import { supportsSessionEpochs, mqttSessionLostError } from './session-store.ts';
+import { mqttSessionLostError } from './session-store.ts';
 import type { SessionStoreDeps } from './session-store.ts';
 
 const BATCH_BYTES = 1024 * 1024;
@@ -195,7 +195,7 @@ class PartitionQueue {
       return { kind: 'refused', code, message, written: 'no' };
     }
     const writers = authors.map(({ clientId, epoch }) => [clientId, epoch] as const);
-    const fence = supportsSessionEpochs(this.#deps) ? { writers, guard: this.#guard } : undefined;
+    const fence = { writers, guard: this.#guard };
     batch.doubts++;
     const answer = await leaders.append(leader, { ...request, fence });
     if (answer.kind === 'appended') return answer;

@@ -38,11 +38,11 @@ export class PendingRetainedLookups {
   /**
    * Serializes the pending lookups of retained messages, to be saved with the MQTT session. With
    * `isCompact`, an entry omits the offsets at which its subscription began (`before`) if the
-   * previous entry has the same ones. Older brokers cannot read that form.
+   * previous entry has the same ones.
    */
-  stored(isCompact: boolean): MqttDeliveryProgress['retained'] {
+  stored(): MqttDeliveryProgress['retained'] {
     return [...this.#queries].map(({ filter, after, before }, at, all) =>
-      isCompact && before === all[at - 1]?.before ? { filter, after } : { filter, after, before },
+      before === all[at - 1]?.before ? { filter, after } : { filter, after, before },
     );
   }
 

@@ -5,11 +5,6 @@
 import { ApiError } from '@relevo/base/errors';
 import type { RetryPolicy } from '@relevo/base/retry';
 import { nextTurn } from '@relevo/base/sleep';
-import {
-  METADATA_VERSION,
-  MQTT_EPOCHS_LEVEL,
-  finalizedFeatureLevel,
-} from '@relevo/controller/cluster/features';
 import type { ClusterImage } from '@relevo/controller/image';
 import { topicStateError } from '@relevo/controller/topics/topic-state';
 import type {
@@ -46,9 +41,6 @@ export interface StorableMqttSession {
   readonly progress: MqttDeliveryProgress;
   readonly subscriptions: readonly StoredSubscription[];
 }
-
-export const supportsSessionEpochs = ({ image }: Pick<SessionStoreDeps, 'image'>): boolean =>
-  finalizedFeatureLevel(image().features, METADATA_VERSION) >= MQTT_EPOCHS_LEVEL;
 
 /** Returns an error if the MQTT sessions that read this topic may not change, as during a cluster switchover. */
 export const mqttSessionFrozenError = (

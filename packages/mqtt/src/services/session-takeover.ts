@@ -21,7 +21,7 @@ import {
   MQTT_PROBE_CONNECTION_CALL,
 } from '@relevo/node/peers/calls/mqtt';
 import { withFailoverRetries } from '@relevo/services/core/failover-retries';
-import { callMqttSessionCoordinator, supportsSessionEpochs } from './session-store.ts';
+import { callMqttSessionCoordinator } from './session-store.ts';
 import type { SessionStoreDeps } from './session-store.ts';
 import { MQTT_SESSION_OWNERSHIP_LEASE_MS } from './session.ts';
 import type { MqttSession } from './session.ts';
@@ -76,7 +76,6 @@ export class SessionTakeover {
    * earlier client id.
    */
   async clientsWithSameWill(will: Will): Promise<StoredMqttClient[]> {
-    if (!supportsSessionEpochs(this.#deps)) return [];
     const request = { key: mqttWillComparisonKey(will) };
     const found = await withFailoverRetries(this.#deps, () =>
       Promise.all(

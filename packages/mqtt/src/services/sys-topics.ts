@@ -11,7 +11,6 @@ import type { InternalTopicCoordinatorRouter } from '@relevo/node/coordinators/i
 import type { StoredMqttMessage } from '@relevo/node/peers/calls/mqtt';
 import type { MqttTopicMapping } from './topic-mapping.ts';
 import { recordToMqttMessage, mqttMessageToRecord } from './messages.ts';
-import { supportsSessionEpochs } from './session-store.ts';
 import type { SessionStoreDeps } from './session-store.ts';
 
 const PREFIX = '$SYS/broker/';
@@ -135,9 +134,7 @@ export class SysTopics {
    * if one of them cannot answer.
    */
   async #sum(ask: () => Promise<number>[]): Promise<number | undefined> {
-    const counts = supportsSessionEpochs(this.#deps)
-      ? await Promise.all(ask()).catch(() => undefined)
-      : undefined;
+    const counts = await Promise.all(ask()).catch(() => undefined);
     return counts?.reduce((sum, count) => sum + count, 0);
   }
 }

@@ -1,10 +1,5 @@
 /** Tells MQTT session coordinators whether a user has a password or was deleted, from the cluster metadata. */
 import { SCRAM_MECHANISMS } from '@relevo/base/scram';
-import {
-  METADATA_VERSION,
-  USER_OWNERSHIP_FEATURE_LEVEL,
-  finalizedFeatureLevel,
-} from '@relevo/controller/cluster/features';
 import type { ClusterImage } from '@relevo/controller/image';
 import { userRecreationEpoch } from '@relevo/controller/parts/deleted-users';
 import { credentialKey } from '@relevo/controller/parts/security';
@@ -16,10 +11,11 @@ export const userCatalog = (image: () => ClusterImage): MqttSessionUserLookup =>
   hasPassword: (user) => hasPassword(image(), user),
 });
 
-export const mqttSessionOwningUserOf = (image: ClusterImage, user: string): MqttSessionUser =>
-  finalizedFeatureLevel(image.features, METADATA_VERSION) < USER_OWNERSHIP_FEATURE_LEVEL
-    ? { user }
-    : { user, userEpoch: userRecreationEpoch(image, user), hadPassword: hasPassword(image, user) };
+export const mqttSessionOwningUserOf = (image: ClusterImage, user: string): MqttSessionUser => ({
+  user,
+  userEpoch: userRecreationEpoch(image, user),
+  hadPassword: hasPassword(image, user),
+});
 
 const hasPassword = ({ credentials }: ClusterImage, user: string): boolean =>
   SCRAM_MECHANISMS.some((mechanism) => credentials.has(credentialKey({ user, mechanism })));

@@ -23,12 +23,6 @@ import { StoreError } from '@relevo/base/object-store';
 import type { Counter, MetricMeasurement, TimerHandle } from '@relevo/base/ports';
 import { Semaphore } from '@relevo/base/semaphore';
 import { sleep } from '@relevo/base/sleep';
-import {
-  ARCHIVE_FEATURE_LEVEL,
-  METADATA_VERSION,
-  supportsObjectStoreUpkeep,
-  finalizedFeatureLevel,
-} from '@relevo/controller/cluster/features';
 import type { ClusterImage } from '@relevo/controller/image';
 import type { ObjectStoreStateRecord, RestorePointChange } from '@relevo/controller/parts/archive';
 import { expiredRestorePoints } from '@relevo/controller/archive/point-expiry';
@@ -241,7 +235,6 @@ export class BackupManager {
         strays,
         purged: image.deletedTopics,
         hasTopic: (topicId: string): boolean => image.storedTopics.has(uuid(topicId)),
-        erasesInPlace: !supportsObjectStoreUpkeep(image),
       };
       const collected = await collectArchiveGarbage(this.#deps, roots, erased).catch(
         (error: unknown) => {
@@ -265,9 +258,7 @@ export class BackupManager {
   readonly #tick = (): void => {
     const { timers, clock, controller, image, history } = this.#deps;
     this.#timer = timers.after(TICK_MS, this.#tick);
-    const isOn =
-      controller.isActive() &&
-      finalizedFeatureLevel(image().features, METADATA_VERSION) >= ARCHIVE_FEATURE_LEVEL;
+    const isOn = controller.isActive();
     // Do not back up a cluster that has no topics yet. It may be about to be restored, and its
     // empty backups could be mistaken for the real ones in the same object store.
     const isExpected =
@@ -363,9 +354,7 @@ export class BackupManager {
     const nowMs = this.#deps.clock.monotonicMs();
     const failingMs = nowMs - (this.#failingSinceMs ?? nowMs);
     const allowPartial =
-      wish.allowPartial &&
-      supportsObjectStoreUpkeep(this.#deps.image()) &&
-      failingMs >= timeoutPlusConnectLatency(this.#deps, PARTIAL_AFTER_MS);
+      wish.allowPartial && failingMs >= timeoutPlusConnectLatency(this.#deps, PARTIAL_AFTER_MS);
     try {
       await this.#verifiedArchiveMetadata();
       await this.#deps.history.checkMayAddPoints();

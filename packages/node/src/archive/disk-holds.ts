@@ -1,9 +1,4 @@
 /** Lists the reasons why deleted records may stay on the brokers' disks for longer than `erasure.deadline.ms`. */
-import {
-  ERASURE_DEADLINE_FEATURE_LEVEL,
-  METADATA_VERSION,
-  finalizedFeatureLevel,
-} from '@relevo/controller/cluster/features';
 import type { ClusterImage } from '@relevo/controller/image';
 import type { BrokerUploads } from '@relevo/rpc/gen/cluster/archive';
 
@@ -14,10 +9,6 @@ export function diskErasureBlockers(
   answers: ReadonlyMap<number, BrokerUploads>,
 ): string[] {
   if (deadlineMs < 0) return [];
-  if (finalizedFeatureLevel(image.features, METADATA_VERSION) < ERASURE_DEADLINE_FEATURE_LEVEL)
-    return [
-      `erasure: it needs ${METADATA_VERSION} ${ERASURE_DEADLINE_FEATURE_LEVEL}: upgrade all nodes, and remove metadata.version.max if it is set`,
-    ];
   const lagging = laggingReplicas(image);
   const holdsOf = (id: number): readonly string[] => {
     const answer = answers.get(id);

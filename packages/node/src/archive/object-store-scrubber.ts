@@ -6,7 +6,6 @@
 import { createRateLimiter } from '@relevo/archive/rate-limit';
 import { timeoutPlusConnectLatency } from '@relevo/base/connect-latency';
 import { uuid } from '@relevo/base/ids';
-import { supportsObjectStoreUpkeep } from '@relevo/controller/cluster/features';
 import { archivePointerOf } from '@relevo/controller/parts/archive';
 import type { RestorePointChange } from '@relevo/controller/parts/archive';
 import { ArchiveBrokerService } from '@relevo/rpc/gen/cluster/archive';
@@ -185,7 +184,6 @@ export class ObjectStoreScrubber {
   }
 
   #isHeartbeatDue({ written, damage, damagedPoint }: State): boolean {
-    if (!supportsObjectStoreUpkeep(this.#deps.image())) return false;
     if (written === undefined) return true;
     const hasNews =
       written.damage !== damage.spans ||

@@ -17,11 +17,7 @@ import { uuidFromBytes } from '@relevo/base/ids';
 import { distinctRacksOf } from '@relevo/base/in-sync';
 import type { Acl } from '@relevo/base/rights';
 import type { RestoreFromPoint, TopicFromRestorePoint } from '@relevo/controller/commands';
-import {
-  METADATA_VERSION,
-  supportsObjectStoreUpkeep,
-  finalizedFeatureLevel,
-} from '@relevo/controller/cluster/features';
+import { METADATA_VERSION, finalizedFeatureLevel } from '@relevo/controller/cluster/features';
 import type { ClusterImage, LiveTopic } from '@relevo/controller/image';
 import { archivePointerOf } from '@relevo/controller/parts/archive';
 import type { ObjectStoreStateRecord, ArchivePointer } from '@relevo/controller/parts/archive';
@@ -428,7 +424,7 @@ class Restore {
    * restore a whole cluster, pass its backed-up metadata as `source`.
    */
   async commit(source?: ClusterImage, { isHidden = false } = {}): Promise<void> {
-    const { objects, controller, random, image, clock } = this.#deps;
+    const { objects, controller, random, clock } = this.#deps;
     const command: RestoreFromPoint = {
       kind: 'restoreFromPoint',
       scope: this.#scope,
@@ -436,9 +432,7 @@ class Restore {
       cluster: source && {
         source,
         restoredFrom: this.#pointId,
-        versionBase: supportsObjectStoreUpkeep(image())
-          ? Math.floor(clock.wallMs()) * VERSIONS_PER_MS
-          : 0,
+        versionBase: Math.floor(clock.wallMs()) * VERSIONS_PER_MS,
         pausedUntilMs: this.#pausedUntilMs,
       },
       isHidden,

@@ -14,10 +14,7 @@ import { BALANCE_GOAL_TOLERANCES } from '@relevo/controller/balancer/plan';
 import type { PlannedMove } from '@relevo/controller/balancer/plan';
 import { registeredBroker } from '@relevo/controller/brokers/broker-removal';
 import { DEGRADED_BY_OPERATOR } from '@relevo/controller/brokers/degradation';
-import {
-  checkReassignmentThrottle,
-  checkReassignmentsSupported,
-} from '@relevo/controller/moves/move-commands';
+import { checkReassignmentThrottle } from '@relevo/controller/moves/move-commands';
 import { estimateReassignmentsMs } from '@relevo/controller/moves/move-estimate';
 import type { ReplicaMove } from '@relevo/controller/parts/assignment';
 import type { MetadataDelta } from '@relevo/controller/replay';
@@ -112,7 +109,7 @@ export class BalancerAdmin implements ActiveControllerTask {
    * plan to move replicas to the broker that the other one removes.
    */
   async #serialized(call: (balancer: Balancer) => Promise<MovePlan>): Promise<MovePlan> {
-    const { confirmed, image, clock, timers } = this.#deps;
+    const { confirmed, clock, timers } = this.#deps;
     if (this.#waiting >= WAITING_MAX) {
       throw new ApiError(
         'THROTTLED',
@@ -122,7 +119,6 @@ export class BalancerAdmin implements ActiveControllerTask {
     const endMs = clock.monotonicMs() + REPORTS_WAIT_MS;
     const turn = this.#last.then(async () => {
       await confirmed();
-      checkReassignmentsSupported(image());
       while (this.#balancer?.hasReports() === false && clock.monotonicMs() < endMs) {
         await sleep(timers, REPORTS_LOOK_MS);
       }

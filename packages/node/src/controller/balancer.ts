@@ -34,11 +34,6 @@ import { OfflineBrokerTracker } from '@relevo/controller/balancer/presence';
 import type { OfflineBrokers } from '@relevo/controller/balancer/presence';
 import type { ClusterLoad } from '@relevo/controller/brokers/cluster-load';
 import type { SharedReassignmentRateLimit } from '@relevo/controller/commands';
-import {
-  METADATA_VERSION,
-  REPLICA_MOVES_FEATURE_LEVEL,
-  finalizedFeatureLevel,
-} from '@relevo/controller/cluster/features';
 import { isBrokerEligibleToLead } from '@relevo/controller/image';
 import type { ClusterImage } from '@relevo/controller/image';
 import type { ReassignmentReason } from '@relevo/controller/parts/assignment';
@@ -254,8 +249,6 @@ export class Balancer {
 
   async #round(): Promise<void> {
     const { image, clock } = this.#deps;
-    if (finalizedFeatureLevel(image().features, METADATA_VERSION) < REPLICA_MOVES_FEATURE_LEVEL)
-      return;
     const { mode } = this;
     const { lost, away, areMany } = this.absences();
     if (lost.join() !== image().balancer.lost.join()) await this.#record({ lost });

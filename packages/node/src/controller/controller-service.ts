@@ -62,6 +62,7 @@ import type { FeatureDescription } from '../metadata/cluster-description.ts';
 import type { CommittedEntry, MetadataPublisher } from '../metadata/metadata-publisher.ts';
 import { encodeMetadataRecords, encodeMetadataSnapshotYielding } from '../metadata/record-codec.ts';
 import { featuresFromWire } from '../metadata/supported-features.ts';
+import { StartError } from '../start-error.ts';
 import { registerClusterMetrics } from './cluster-metrics.ts';
 import { isNotController, notControllerError } from './controller-errors.ts';
 import { checkCallerMatchesClaimedNode } from '@relevo/base/node-caller';
@@ -105,6 +106,7 @@ export interface ControllerServiceDeps extends OverloadTimeoutScalerDeps {
   readonly confirm: (awaitsHeartbeat?: boolean) => Promise<void>;
   /** Returns the members of the quorum, as the same object until they change. */
   readonly members: () => QuorumMembers;
+  readonly onFatal: (reason: StartError) => void;
 }
 
 export interface ControllerServiceOptions {
@@ -403,6 +405,7 @@ export class ControllerService {
     try {
       await (barrier ? propose(encodeMetadataRecords([])) : undefined);
       await this.#deps.clock.untilSettled?.();
+      await this.#featureUpgrades.checkFirstRaise();
       if (!mine()) throw this.#refusal();
       this.#proposals.begin(publisher.image());
       const { clusterId, supported } = this.#options;
@@ -415,7 +418,8 @@ export class ControllerService {
       this.#mayLackEpochs = false;
       if (!mine()) throw this.#refusal();
     } catch (error) {
-      if (mine()) {
+      if (error instanceof StartError) this.#deps.onFatal(error);
+      else if (mine()) {
         // NOT_CONTROLLER deserves no warning: it only means that another node leads the quorum now.
         const level = isNotController(error) ? 'info' : 'warn';
         logger[level]('could not become the active controller', {

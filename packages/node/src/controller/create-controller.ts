@@ -22,7 +22,7 @@ import type { MetadataPublisher } from '../metadata/metadata-publisher.ts';
 import { validateMetadataEntryData, validateMetadataSnapshot } from '../metadata/record-codec.ts';
 import { RaftDriver } from '@relevo/quorum/raft-driver';
 import { quorumView } from './quorum-view.ts';
-import { VoterChanges, supportsQuorumObservers, supportsRelocations } from './voter-changes.ts';
+import { VoterChanges, supportsRelocations } from './voter-changes.ts';
 import { StartError, toStartError } from '../start-error.ts';
 import { ControllerAdmin } from './admin-service.ts';
 import { BalancerAdmin } from './admin-balancer.ts';
@@ -127,7 +127,6 @@ export function createController(
       validateData: validateMetadataEntryData,
       validateSnapshot: validateMetadataSnapshot,
       onLeadership: (leadership) => controller.onLeadership(leadership),
-      hasObservers: () => supportsQuorumObservers(publisher.image()),
       hasRelocations: () => supportsRelocations(publisher.image()),
       onFailure: (error) => onFatal(quorumFailure(error)),
     },

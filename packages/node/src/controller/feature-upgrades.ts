@@ -2,22 +2,25 @@
  * Finalizes feature levels, on the active controller. While this version supports a higher level than the cluster uses, it
  * asks all nodes every two seconds what they support. Once all of them support a higher level, it is proposed.
  */
-import { timeoutPlusConnectLatency, type RoundTripTimeDeps } from '@relevo/base/connect-latency';
+import { type RoundTripTimeDeps } from '@relevo/base/connect-latency';
 import { errorMessageOf } from '@relevo/base/errors';
 import type { BrokerId } from '@relevo/base/ids';
-import { RpcError } from '@relevo/base/ports';
 import type { Logger, TimerHandle, Timers, Transport } from '@relevo/base/ports';
 import { brokersToUpgrade } from '@relevo/controller/cluster/feature-commands';
-import { commonFeatureLevels, finalizedFeatureLevel } from '@relevo/controller/cluster/features';
+import {
+  METADATA_VERSION,
+  OLDEST_RUNNING_LEVEL,
+  commonFeatureLevels,
+  finalizedFeatureLevel,
+} from '@relevo/controller/cluster/features';
 import type { SupportedFeatures } from '@relevo/controller/cluster/features';
 import type { ClusterImage } from '@relevo/controller/image';
-import { FeaturesService } from '@relevo/rpc/gen/cluster/features';
 import type { FeatureDescription } from '../metadata/cluster-description.ts';
-import { featuresFromWire } from '../metadata/supported-features.ts';
+import { askSupportedFeatures } from '../metadata/supported-features.ts';
+import { refuseOlderNodes } from '../metadata/older-nodes.ts';
 import type { MetadataProposals } from './metadata-proposals.ts';
 
 const ASK_EVERY_MS = 2000;
-const ANSWER_MS = 1000;
 
 export interface FeatureUpgradesDeps extends RoundTripTimeDeps {
   readonly timers: Timers;
@@ -50,6 +53,17 @@ export class FeatureUpgrades {
   constructor(deps: FeatureUpgradesDeps, options: FeatureUpgradesOptions) {
     this.#deps = deps;
     this.#options = options;
+  }
+
+  /**
+   * Call it before the activation, which raises old metadata to the oldest level that runs. Rejects
+   * with a StartError if that would stop a running node.
+   */
+  async checkFirstRaise(): Promise<void> {
+    const image = this.#deps.image();
+    const level = finalizedFeatureLevel(image.features, METADATA_VERSION);
+    if (image.clusterId === undefined || level >= OLDEST_RUNNING_LEVEL) return;
+    await refuseOlderNodes(this.#deps, [...this.#nodes(image).values()]);
   }
 
   /**
@@ -126,24 +140,12 @@ export class FeatureUpgrades {
     id: BrokerId,
     address: string,
   ): Promise<{ readonly supported: SupportedFeatures; readonly problem?: string }> {
-    const channel = this.#deps.transport.dial(address);
-    try {
-      const options = { deadlineMs: timeoutPlusConnectLatency(this.#deps, ANSWER_MS) };
-      const answer = await channel.call(FeaturesService.getSupportedFeatures, {}, options);
-      const supported = featuresFromWire(answer.features);
-      const isBehind = [...this.#options.supported].some(
-        ([name, { max }]) => (supported.get(name)?.max ?? 0) < max,
-      );
-      if (!isBehind) return { supported };
-      return { supported, problem: `node ${id} does not support it` };
-    } catch (error) {
-      const isOld = error instanceof RpcError && error.status === 'UNIMPLEMENTED';
-      const problem = isOld
-        ? `node ${id} runs an older version`
-        : `node ${id} at ${address} does not answer`;
-      return { supported: new Map(), problem };
-    } finally {
-      channel.close();
-    }
+    const supported = await askSupportedFeatures(this.#deps, address);
+    if (supported === undefined)
+      return { supported: new Map(), problem: `node ${id} at ${address} does not answer` };
+    const isBehind = [...this.#options.supported].some(
+      ([name, { max }]) => (supported.get(name)?.max ?? 0) < max,
+    );
+    return isBehind ? { supported, problem: `node ${id} does not support it` } : { supported };
   }
 }

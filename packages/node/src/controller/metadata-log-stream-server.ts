@@ -13,11 +13,6 @@ import type { FollowMetadataRequest, MetadataLogPart } from '@relevo/rpc/gen/clu
 import type { QuorumMembers } from '@relevo/rpc/gen/cluster/discovery';
 import type { CommittedEntry, MetadataPublisher } from '../metadata/metadata-publisher.ts';
 import { imageToSnapshot } from '../metadata/record-codec.ts';
-import {
-  METADATA_VERSION,
-  SCHEMA_REGISTRY_FEATURE_LEVEL,
-  finalizedFeatureLevel,
-} from '@relevo/controller/cluster/features';
 import type { ClusterImage } from '@relevo/controller/image';
 import { schemaRegistryEntrySizeOf } from '@relevo/controller/parts/schemas';
 
@@ -206,14 +201,9 @@ export class MetadataLogStreamServer {
   }
 }
 
-/**
- * Splits a metadata snapshot into messages of limited size. Below the feature level
- * `SCHEMA_REGISTRY_FEATURE_LEVEL`, it stays one message, because older nodes cannot reassemble it.
- */
+/** Splits a metadata snapshot into messages of limited size. */
 function piecesOf(image: ClusterImage): Content[] {
   const snapshot = imageToSnapshot(image);
-  if (finalizedFeatureLevel(image.features, METADATA_VERSION) < SCHEMA_REGISTRY_FEATURE_LEVEL)
-    return [{ snapshot }];
   const pieces: Content[] = [];
   let [from, size] = [0, 0];
   for (const [at, { record }] of snapshot.records.entries()) {

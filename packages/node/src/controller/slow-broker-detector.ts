@@ -12,11 +12,7 @@ import type { OverloadTimeoutScalerDeps } from '@relevo/base/overload-timeout-sc
 import type { InjectableIoPorts } from '@relevo/base/ports';
 import type { ClusterLoad } from '@relevo/controller/brokers/cluster-load';
 import type { DegradeBroker } from '@relevo/controller/commands';
-import {
-  degradedBrokers,
-  describeDegradation,
-  supportsBrokerDegradation,
-} from '@relevo/controller/brokers/degradation';
+import { degradedBrokers, describeDegradation } from '@relevo/controller/brokers/degradation';
 import { isBrokerDegraded, isBrokerEligibleToLead } from '@relevo/controller/image';
 import type { ClusterImage } from '@relevo/controller/image';
 import type { MetadataDelta } from '@relevo/controller/replay';
@@ -102,7 +98,6 @@ export class SlowBrokerDetector {
     const nowMs = clock.monotonicMs();
     // Wait until all brokers are upgraded. Older ones report no network latency, and so would look
     // fast.
-    if (!supportsBrokerDegradation(image)) return;
     this.#slow.onLatencies(id, latencies, nowMs);
     if (this.#isDeciding || nowMs - this.#reviewedMs < REVIEW_GAP_MS) return;
     this.#reviewedMs = nowMs;

@@ -11,8 +11,6 @@ import { sleep } from '@relevo/base/sleep';
 import {
   KEPT_WORK_LEVEL,
   METADATA_VERSION,
-  REPLICA_MOVES_FEATURE_LEVEL,
-  VOTER_VACANCY_FEATURE_LEVEL,
   finalizedFeatureLevel,
 } from '@relevo/controller/cluster/features';
 import { isBrokerEligibleToLead } from '@relevo/controller/image';
@@ -32,21 +30,9 @@ const WAIT_MS = 3000;
 const RETRY_MS = 50;
 /** The smallest number of voters that survives a failure. */
 const VOTERS_SAFE = 3;
-const NEEDS_LEVEL = `needs ${METADATA_VERSION} ${REPLICA_MOVES_FEATURE_LEVEL}; "relevo cluster status" says what the cluster waits for`;
-
-export const supportsQuorumObservers = ({ features }: ClusterImage): boolean =>
-  finalizedFeatureLevel(features, METADATA_VERSION) >= REPLICA_MOVES_FEATURE_LEVEL;
 
 export const supportsRelocations = ({ features }: ClusterImage): boolean =>
   finalizedFeatureLevel(features, METADATA_VERSION) >= KEPT_WORK_LEVEL;
-
-const keepsVacancies = ({ features }: ClusterImage): boolean =>
-  finalizedFeatureLevel(features, METADATA_VERSION) >= VOTER_VACANCY_FEATURE_LEVEL;
-
-export function checkAddingVotersSupported(image: ClusterImage): void {
-  if (!supportsQuorumObservers(image))
-    throw new ApiError('UNSUPPORTED_VERSION', `adding a voter ${NEEDS_LEVEL}`);
-}
 
 export interface VoterChangesDeps extends Pick<InjectableIoPorts, 'clock' | 'timers' | 'logger'> {
   readonly quorum: RaftDriver;
@@ -73,7 +59,6 @@ export class VoterChanges {
    * have that directory id. Rejects with DUPLICATE_VOTER, INVALID_REQUEST or UNSUPPORTED_VERSION.
    */
   async add(id: BrokerId, directoryId = ''): Promise<void> {
-    checkAddingVotersSupported(this.#deps.image());
     await this.#change((status) => {
       const found = findRaftMember(status.configuration, id);
       if (found?.voter === true)
@@ -120,14 +105,8 @@ export class VoterChanges {
       if (other !== undefined) throw new ApiError('VOTER_NOT_FOUND', other);
       const problem = found.voter ? problemWithout(status, id) : undefined;
       if (problem !== undefined) throw invalid(problem);
-      if (supportsQuorumObservers(this.#deps.image())) {
-        return { kind: runs && found.voter ? 'demote' : 'remove', id, intents };
-      }
-      if (!runs) return { kind: 'remove', id };
-      throw invalid(
-        `voter ${id} is running at ${found.member.address}: stop it first, or restart it without the role ` +
-          `controller. Removing a running voter ${NEEDS_LEVEL}`,
-      );
+
+      return { kind: runs && found.voter ? 'demote' : 'remove', id, intents };
     });
     this.#deps.logger.info('a voter was removed on request', { peer: id });
   }
@@ -153,9 +132,7 @@ export class VoterChanges {
       voters.filter((one) => leaving.has(one)).length -
       this.#promotableObservers(status, leaving).length;
     if (!voters.includes(id) || lost <= 0) return undefined;
-    const cure = keepsVacancies(this.#deps.image())
-      ? 'The next node that joins with controller in process.roles gets it'
-      : 'Start one with controller in process.roles, and run "relevo cluster add-voter ID"';
+    const cure = 'The next node that joins with controller in process.roles gets it';
     return (
       `the quorum shrinks from ${voters.length} to ${voters.length - lost} voters, because no running node can ` +
       `take the vote of node ${id}. ${cure}`
@@ -205,8 +182,6 @@ export class VoterChanges {
   ): MembershipChange | string | undefined {
     const image = this.#deps.image();
     if (!this.hasVote(id)) return undefined;
-    if (!supportsQuorumObservers(image))
-      return `handing over the vote of node ${id} ${NEEDS_LEVEL}`;
     const { configuration } = status;
     const { removed, vacant = [] } = plannedVoterChangesOf(configuration);
     if (removed.includes(id)) return problemWithout(status, id);
@@ -228,7 +203,7 @@ export class VoterChanges {
         `never removed as a voter${staying.length === 0 ? '' : fewer}`
       );
     }
-    const left = keepsVacancies(image) ? { ...intents, vacant: [...vacant, id] } : intents;
+    const left = { ...intents, vacant: [...vacant, id] };
     return problemWithout(status, id) ?? { kind: 'update', members: [], intents: left };
   }
 

@@ -1,7 +1,6 @@
 /** Sets up the storage for mirrors' snapshots of a source cluster's consumer groups, queues and MQTT sessions. */
 import { brokerId } from '@relevo/base/ids';
 import { createRpcRoute } from '@relevo/base/ports';
-import { TOPIC_FREEZE_AND_TRUNCATE_FEATURE_LEVEL } from '@relevo/controller/cluster/features';
 import { isMirrorSnapshotObsolete } from '@relevo/controller/mirrors/mirror-moments';
 import {
   MIRROR_STATE_CHUNKS_TOPIC,
@@ -27,7 +26,6 @@ export function createMirrorSnapshotChunkStore(
   const coordinators = new InternalTopicCoordinatorRouter<MirrorStateChunkCalls>(deps, {
     call: defineLocalCoordinatorCall<MirrorStateChunkCalls>(MIRROR_STATE_CHUNKS_TOPIC),
     brokerId: brokerId(config['node.id']),
-    level: TOPIC_FREEZE_AND_TRUNCATE_FEATURE_LEVEL,
     partitions: 1,
     replicationFactor: config[replicationSetting],
     segmentBytes: config['offsets.topic.segment.bytes'],

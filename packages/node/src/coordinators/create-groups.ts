@@ -75,7 +75,6 @@ export function createGroupCoordinators(
   });
   const component: NodeComponent = {
     name: 'coordinators of groups',
-    routes: () => groups.routes(),
     start: () => minOffsets.start(),
     imageChanged: (delta) => groups.imageChanged(delta),
     stop: () => {

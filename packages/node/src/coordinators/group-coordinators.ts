@@ -2,13 +2,6 @@
 import { ApiError, errorMessageOf } from '@relevo/base/errors';
 import { NO_BROKER } from '@relevo/base/ids';
 import type { BrokerId } from '@relevo/base/ids';
-import type { RpcRoute } from '@relevo/base/ports';
-import {
-  CONSUMER_GROUPS_FEATURE_LEVEL,
-  METADATA_VERSION,
-  TOPIC_UNDELETE_FEATURE_LEVEL,
-  finalizedFeatureLevel,
-} from '@relevo/controller/cluster/features';
 import type { MetadataDelta } from '@relevo/controller/replay';
 import type {
   CommittedOffset,
@@ -25,7 +18,6 @@ import type {
   GroupResponse,
 } from '@relevo/coordination/groups/group-coordinator-shard';
 import { checkGroupId, checkOffsetsGroupId } from '@relevo/coordination/groups/heartbeat-checks';
-import { isShareCall } from '@relevo/coordination/groups/share-calls';
 import type {
   CoordinatorStateShard,
   ProducerIdAndEpochOfShardWrite,
@@ -43,13 +35,6 @@ import type {
   ForwardedGroupRequest,
   ForwardedGroupResponse,
 } from '../peers/calls/groups.ts';
-import {
-  createLegacyGroupForwarder,
-  createLegacyGroupLister,
-  legacyGroupRpcRoutes,
-} from '../peers/legacy-group-calls.ts';
-import { checkShareGroupsSupported } from './share-level.ts';
-import type { ShareGroupSupportDeps } from './share-level.ts';
 import { InternalTopicCoordinatorRouter } from './internal-topic-coordinator-router.ts';
 import type {
   CoordinatorRouterDeps,
@@ -71,7 +56,7 @@ const APPEND_ROUND_MS = 10;
  */
 const LIST_DEADLINE_MS = 3_000;
 
-export interface GroupCoordinatorsDeps extends ShareGroupSupportDeps, CoordinatorRouterDeps {
+export interface GroupCoordinatorsDeps extends CoordinatorRouterDeps {
   readonly freshness: Pick<MetadataFreshness, 'isCurrent' | 'untilCurrent'>;
   readonly newShard: () => CoordinatorStateShard<GroupRequest, GroupResponse, HeartbeatNowNotice>;
   readonly committed: (offsets: readonly CommittedOffset[]) => void;
@@ -116,7 +101,6 @@ export class GroupCoordinators implements GroupCoordinatorAccess {
       ...options,
       call: GROUP_COORDINATOR_PLACEHOLDER_CALL,
       appendRoundMs: APPEND_ROUND_MS,
-      level: CONSUMER_GROUPS_FEATURE_LEVEL,
       names: {
         feature: 'groups',
         key: 'group',
@@ -133,23 +117,10 @@ export class GroupCoordinators implements GroupCoordinatorAccess {
     });
     this.#evictor = new GroupEvictor({ ...deps, coordinators: this.#coordinators });
     const { brokerCalls: calls } = deps;
-    this.#callAt = calls.define(
-      FORWARDED_GROUP_CALL,
-      ({ kind, request }) => this.callHere(kind, request),
-      {
-        older: createLegacyGroupForwarder(calls),
-      },
+    this.#callAt = calls.define(FORWARDED_GROUP_CALL, ({ kind, request }) =>
+      this.callHere(kind, request),
     );
-    this.#listAt = calls.define(LIST_GROUPS_CALL, () => this.listHere(), {
-      older: createLegacyGroupLister(calls),
-    });
-  }
-
-  routes(): RpcRoute[] {
-    return legacyGroupRpcRoutes(
-      ({ kind, request }) => this.callHere(kind, request),
-      () => this.listHere(),
-    );
+    this.#listAt = calls.define(LIST_GROUPS_CALL, () => this.listHere());
   }
 
   /**
@@ -188,7 +159,6 @@ export class GroupCoordinators implements GroupCoordinatorAccess {
     request: GroupCoordinatorCallTypes[Kind][0],
     options?: LocalCoordinatorCallOptions,
   ): Promise<GroupCoordinatorCallTypes[Kind][1]> {
-    if (isShareCall(kind)) checkShareGroupsSupported(this.#deps);
     // The cast is safe, because `GroupCoordinatorCallTypes` pairs each kind with its request.
     const call = { kind, request } as GroupRequest;
     const mayBeStale =
@@ -217,9 +187,7 @@ export class GroupCoordinators implements GroupCoordinatorAccess {
    * the consumer that it has no committed offsets in that topic.
    */
   #mayMissRestore({ topics = [] }: FetchOffsets): boolean {
-    const { features, hiddenTopics, topicsByName } = this.#deps.image();
-    if (finalizedFeatureLevel(features, METADATA_VERSION) < TOPIC_UNDELETE_FEATURE_LEVEL)
-      return false;
+    const { hiddenTopics, topicsByName } = this.#deps.image();
     return hiddenTopics.size > 0 || topics.some(({ topic }) => !topicsByName.has(topic));
   }
 

@@ -1,5 +1,4 @@
 import type { Uuid } from '@relevo/base/ids';
-import { supportsTopicFreezeAndTruncate } from '@relevo/controller/cluster/features';
 import type { ClusterImage, LiveOrSoftDeletedTopic } from '@relevo/controller/image';
 import { isTopicStillMirrored } from '@relevo/controller/parts/mirrors';
 import type { MetadataDelta } from '@relevo/controller/replay';
@@ -42,10 +41,6 @@ export class ConsumableTopicCatalog implements TopicCatalog {
 
   isReadOnly(topicId: string): boolean {
     return topicStateVerdict(this.#image(), topicId as Uuid, 'write') !== 'allowed';
-  }
-
-  hasTimelines(): boolean {
-    return supportsTopicFreezeAndTruncate(this.#image());
   }
 
   stateChangeRefusal(topicId: string, action: string): CallRefusal | undefined {

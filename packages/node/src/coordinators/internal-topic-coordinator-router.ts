@@ -7,7 +7,6 @@ import { ApiError } from '@relevo/base/errors';
 import { NO_BROKER } from '@relevo/base/ids';
 import type { BrokerId } from '@relevo/base/ids';
 import { COORDINATOR_BATCH_BYTES_MAX } from '@relevo/base/limits';
-import { METADATA_VERSION, finalizedFeatureLevel } from '@relevo/controller/cluster/features';
 import type { ClusterImage, LiveTopic } from '@relevo/controller/image';
 import { whyNoLeader } from '@relevo/controller/leaders/no-leader';
 import type { MetadataDelta } from '@relevo/controller/replay';
@@ -42,8 +41,6 @@ export interface CoordinatorRouterOptions<
 > {
   readonly call: CoordinatorShardCall<Calls>;
   readonly brokerId: BrokerId;
-  /** The lowest `metadata.version` at which the coordinators' internal topic can be created. */
-  readonly level: number;
   readonly partitions: number;
   readonly replicationFactor: number | undefined;
   readonly segmentBytes: number;
@@ -249,13 +246,9 @@ export class InternalTopicCoordinatorRouter<
    * lower replication factor than configured (KIP-115).
    */
   async #create(): Promise<LiveTopic> {
-    const { image, internalTopics } = this.#deps;
+    const { internalTopics } = this.#deps;
     const { name } = this.#options.call;
-    const { names, level, partitions, replicationFactor } = this.#options;
-    if (finalizedFeatureLevel(image().features, METADATA_VERSION) < level) {
-      const message = `${names.feature} need metadata.version ${level}: they work as soon as all nodes run a version that supports it`;
-      throw new ApiError('COORDINATOR_NOT_AVAILABLE', message);
-    }
+    const { names, partitions, replicationFactor } = this.#options;
     const config = new Map([
       ['cleanup.policy', 'compact'],
       ['segment.bytes', String(this.#options.segmentBytes)],

@@ -1,11 +1,6 @@
 /** Forwards backup and restore requests to the active controller. All are safe to retry, and some take minutes. */
 import { ApiError } from '@relevo/base/errors';
 import type { Method, InjectableIoPorts } from '@relevo/base/ports';
-import {
-  ARCHIVE_FEATURE_LEVEL,
-  METADATA_VERSION,
-  finalizedFeatureLevel,
-} from '@relevo/controller/cluster/features';
 import type { ClusterImage } from '@relevo/controller/image';
 import { describeArchiveResponse, topicPointsResponse } from '@relevo/rpc/gen/client/backups';
 import type * as wire from '@relevo/rpc/gen/client/backups';
@@ -102,17 +97,7 @@ export class ArchiveAdminRequestForwarder {
 
   async #hasStore(): Promise<boolean> {
     const { image, settings } = this.#deps;
-    return (
-      image().archive !== undefined ||
-      (settings.current['archive.store'] !== '' && this.#hasLevel())
-    );
-  }
-
-  async #hasLevel(): Promise<boolean> {
-    const { image, freshness } = this.#deps;
-    const level = (): number => finalizedFeatureLevel(image().features, METADATA_VERSION);
-    if (level() < ARCHIVE_FEATURE_LEVEL) await freshness.untilCurrent();
-    return level() >= ARCHIVE_FEATURE_LEVEL;
+    return image().archive !== undefined || settings.current['archive.store'] !== '';
   }
 
   async #forward<Request, Response>(
@@ -121,10 +106,6 @@ export class ArchiveAdminRequestForwarder {
     tryMs = WORK_MS,
   ): Promise<Response> {
     const { client, clock } = this.#deps;
-    if (!(await this.#hasLevel())) {
-      const message = `backups need ${METADATA_VERSION} ${ARCHIVE_FEATURE_LEVEL}: upgrade all nodes, and remove metadata.version.max if it is set`;
-      throw new ApiError('UNSUPPORTED_VERSION', message);
-    }
     const endMs = clock.monotonicMs() + SEARCH_MS;
     const onTry = (): void => {
       if (clock.monotonicMs() < endMs) return;

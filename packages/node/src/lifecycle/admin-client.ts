@@ -30,12 +30,6 @@ import type {
   ElectPreferredAnswer,
   ReassignmentOutcome,
 } from '@relevo/controller/commands';
-import {
-  ADMIN_BATCHES_FEATURE_LEVEL,
-  ADMIN_CHANGE_ORDERING_FEATURE_LEVEL,
-  METADATA_VERSION,
-  finalizedFeatureLevel,
-} from '@relevo/controller/cluster/features';
 import type { ClusterImage } from '@relevo/controller/image';
 import type {
   MirrorCheckpointProposal,
@@ -414,16 +408,12 @@ export class ControllerAdminClient {
     const arrival = this.#arrival;
     const { path } = method;
     const options = { ...limits, path };
-    if (arrival === undefined || about.length === 0 || !(await this.#supportsClaims(path)))
+    if (arrival === undefined || about.length === 0)
       return this.#client.call(method, request, options);
     const bytes = method.request.encode(request).slice();
     const digest = crc32c(utf8Encode(`${path} ${intent ?? crc32c(bytes)}`));
     const change = { path, request: bytes, subjects: lockKeysOf(about), digest };
-    const isBatched =
-      isSmall &&
-      bytes.length <= BATCHED_BYTES_MAX &&
-      finalizedFeatureLevel(this.#deps.image().features, METADATA_VERSION) >=
-        ADMIN_BATCHES_FEATURE_LEVEL;
+    const isBatched = isSmall && bytes.length <= BATCHED_BYTES_MAX;
     // The controller numbers all admin changes. It refuses this request if one of its resources was
     // last changed with a number above `after`. If that other change came before this request
     // arrived, it is harmless, so retry with a higher `after`. Starting at 0 can cost an extra
@@ -441,22 +431,6 @@ export class ControllerAdminClient {
       if (!order.mayFollow(arrival(), answer.conflict)) throw overtaken();
       after = answer.sequence;
     }
-  }
-
-  async #supportsClaims(path: string): Promise<boolean> {
-    if (
-      finalizedFeatureLevel(this.#deps.image().features, METADATA_VERSION) >=
-      ADMIN_CHANGE_ORDERING_FEATURE_LEVEL
-    )
-      return true;
-    // The feature level looks too low, but this broker's metadata may be stale, as after a start.
-    // So ask the controller for the current level.
-    const options = { ...LIMITS, path };
-    const { features } = await this.#client.call(methods.describeCluster, {}, options);
-    return features.some(
-      ({ name, level }) =>
-        name === METADATA_VERSION && level >= ADMIN_CHANGE_ORDERING_FEATURE_LEVEL,
-    );
   }
 
   async #call<Request, Response>(

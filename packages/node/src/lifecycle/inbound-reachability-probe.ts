@@ -56,7 +56,7 @@ export class InboundReachabilityProbe {
           {},
           ANSWER_MS,
         );
-        if (answer === 'tooOld' || (answer !== 'silent' && answer.serving)) resolve(true);
+        if (answer !== 'silent' && answer.serving) resolve(true);
       });
       void Promise.all(asked).then(() => resolve(false));
     });
@@ -73,7 +73,6 @@ export class InboundReachabilityProbe {
         request,
         ANSWER_MS,
       );
-      if (answer === 'tooOld') return [];
       if (answer === 'silent' || answer.nodeId !== id)
         return this.#deps.image().brokers.get(brokerId(id))?.fenced === false ? [id] : [];
       if (!answer.reached) return [id];
@@ -93,7 +92,7 @@ export class InboundReachabilityProbe {
       {},
       CALL_BACK_MS,
     );
-    if (answer === 'silent' || answer === 'tooOld') return false;
+    if (answer === 'silent') return false;
     return answer.nodeId === id && answer.clusterId === this.#clusterId;
   }
 }

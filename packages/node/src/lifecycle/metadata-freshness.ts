@@ -6,7 +6,6 @@ import { ApiError, errorMessageOf } from '@relevo/base/errors';
 import { isWallClockSettled } from '@relevo/base/ports';
 import type { Clock, Timers } from '@relevo/base/ports';
 import { isUnfencingComplete } from '@relevo/controller/brokers/cold-start';
-import { METADATA_VERSION, finalizedFeatureLevel } from '@relevo/controller/cluster/features';
 import type { ClusterImage } from '@relevo/controller/image';
 import type { ControllerAdminClient } from './admin-client.ts';
 import type { BrokerLease } from '@relevo/replicas/lease';
@@ -80,8 +79,6 @@ export class MetadataFreshness {
    */
   async untilCurrent(): Promise<void> {
     if (!this.#caughtUp() || !this.isCurrent) throw this.#refusal();
-    // Do not wait at `metadata.version` 0, where the controller may not support this request.
-    if (finalizedFeatureLevel(this.#publisher.image().features, METADATA_VERSION) < 1) return;
     // If a catch-up with the controller is already running, wait for the next one. The running one
     // may have begun before the metadata change that this caller needs to see.
     const before = this.#catchingUp;

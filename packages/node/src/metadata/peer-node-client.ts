@@ -1,6 +1,5 @@
 /** Lists the other controllers and brokers, and makes rare calls to them that need no active controller. */
 import { timeoutPlusConnectLatency, type RoundTripTimeDeps } from '@relevo/base/connect-latency';
-import { RpcError } from '@relevo/base/ports';
 import type { Method, InjectableIoPorts } from '@relevo/base/ports';
 import type { ClusterImage } from '@relevo/controller/image';
 import type { KnownVoters } from './known-voters.ts';
@@ -36,13 +35,13 @@ export class PeerNodeClient {
     method: Method<Request, Response, 'unary'>,
     request: Request,
     timeoutMs: number,
-  ): Promise<Response | 'tooOld' | 'silent'> {
+  ): Promise<Response | 'silent'> {
     const channel = this.#deps.transport.dial(address);
     try {
       const deadlineMs = timeoutPlusConnectLatency(this.#deps, timeoutMs);
       return await channel.call(method, request, { deadlineMs });
-    } catch (error) {
-      return error instanceof RpcError && error.status === 'UNIMPLEMENTED' ? 'tooOld' : 'silent';
+    } catch {
+      return 'silent';
     } finally {
       channel.close();
     }

@@ -11,7 +11,6 @@ import type { RecordClusterRunningCommand } from '@relevo/controller/commands';
 import {
   nextClusterLastAliveState,
   expiryPauseAfterDowntimeOf,
-  supportsClusterLastAliveRecords,
 } from '@relevo/controller/cluster/expiry-pause';
 import type { ClusterLastAliveState } from '@relevo/controller/cluster/expiry-pause';
 import type { ClusterImage } from '@relevo/controller/image';
@@ -42,7 +41,6 @@ export class RetentionClock implements ExpiryClock, NodeComponent {
   readonly name = 'expiry clock';
   readonly #deps: RetentionClockDeps;
   readonly #pauses: boolean;
-  #unrecorded: ClusterLastRunRecord | undefined;
   #timer: TimerHandle | undefined;
   #isRecording = false;
   /** The pause that the log has last named, and when by the monotonic clock. */
@@ -81,7 +79,7 @@ export class RetentionClock implements ExpiryClock, NodeComponent {
   readonly stop = (): void => this.#timer?.cancel();
 
   get #last(): ClusterLastRunRecord | undefined {
-    return this.#deps.image().lastRun ?? this.#unrecorded;
+    return this.#deps.image().lastRun;
   }
 
   #time(): ClusterLastAliveState {
@@ -94,19 +92,12 @@ export class RetentionClock implements ExpiryClock, NodeComponent {
     const { clock, logger, timers } = this.#deps;
     if (!isWallClockSettled(clock)) return;
     const [image, time, controller] = [this.#deps.image(), this.#time(), this.#deps.controller()];
-    if (image.lastRun === undefined)
-      this.#unrecorded = nextClusterLastAliveState(this.#unrecorded, time);
-    if (
-      controller?.isActive() !== true ||
-      !supportsClusterLastAliveRecords(image) ||
-      this.#isRecording
-    )
-      return;
+    if (controller?.isActive() !== true || this.#isRecording) return;
     if (nextClusterLastAliveState(image.lastRun, time) === image.lastRun) return;
     this.#isRecording = true;
     timers.soon(() => {
       controller
-        .execute({ kind: 'noteRun', ...time, unrecorded: this.#unrecorded })
+        .execute({ kind: 'noteRun', ...time })
         // Another controller has taken over, or the next review tries again.
         .catch((error: unknown) =>
           logger.debug('could not record that the cluster runs', { error: errorMessageOf(error) }),

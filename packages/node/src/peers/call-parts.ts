@@ -1,6 +1,7 @@
 /** Encodes and batches the requests and responses between brokers; see `coordinators.proto`. */
 import { utf8Encode } from '@relevo/base/bytes';
 import { ApiError, ERROR_CODE_TABLE, errorCodeFromWireNumber } from '@relevo/base/errors';
+import { RPC_MESSAGE_BYTES_MAX } from '@relevo/base/limits';
 import type { RpcStreamSender, Timers } from '@relevo/base/ports';
 import { callPart } from '@relevo/rpc/gen/cluster/coordinators';
 import type { CallBatch, CallPart } from '@relevo/rpc/gen/cluster/coordinators';
@@ -50,14 +51,12 @@ function detach(value: unknown, attachments: Uint8Array[]): unknown {
 export class BrokerCallOutbox {
   readonly #stream: RpcStreamSender<CallBatch>;
   readonly #timers: Timers;
-  readonly #messageBytesMax: () => number;
   #parts: CallPart[] = [];
   #bytes = 0;
 
-  constructor(stream: RpcStreamSender<CallBatch>, timers: Timers, messageBytesMax: () => number) {
+  constructor(stream: RpcStreamSender<CallBatch>, timers: Timers) {
     this.#stream = stream;
     this.#timers = timers;
-    this.#messageBytesMax = messageBytesMax;
   }
 
   /**
@@ -70,9 +69,8 @@ export class BrokerCallOutbox {
     const jsonBytes = json.length < BATCH_BYTES ? 3 * json.length : utf8Encode(json).length;
     let bytes = PART_OVERHEAD_BYTES + jsonBytes;
     for (const attachment of part.attachments) bytes += 8 + attachment.length;
-    const bytesMax = this.#messageBytesMax();
-    if (bytes > bytesMax) {
-      const message = `a message between brokers would need more than ${bytesMax} bytes: ask for less at a time`;
+    if (bytes > RPC_MESSAGE_BYTES_MAX) {
+      const message = `a message between brokers would need more than ${RPC_MESSAGE_BYTES_MAX} bytes: ask for less at a time`;
       throw new ApiError('MESSAGE_TOO_LARGE', message);
     }
     if (this.#bytes + bytes > BATCH_BYTES) this.#send();

@@ -4,19 +4,12 @@
  * encoded. A call on behalf of a client includes the client's identity (`Caller`).
  *
  * All calls and answers of one event-loop turn are batched into one message, to save gRPC overhead.
- * Calls need `metadata.version` 5, and streams need 7.
  */
 import { assert } from '@relevo/base/assert';
 import { ApiError, errorMessageOf } from '@relevo/base/errors';
 import type { BrokerId } from '@relevo/base/ids';
 import { RpcError, createRpcRoute } from '@relevo/base/ports';
 import type { Logger, RpcStreamSender, Method, RpcRoute, StreamEvents } from '@relevo/base/ports';
-import {
-  METADATA_VERSION,
-  INTER_BROKER_SERVICE_FEATURE_LEVEL,
-  finalizedFeatureLevel,
-} from '@relevo/controller/cluster/features';
-import { messageSizeLimitsOf } from '@relevo/controller/cluster/size-limits';
 import { CoordinatorsService } from '@relevo/rpc/gen/cluster/coordinators';
 import type { CallBatch, CallPart } from '@relevo/rpc/gen/cluster/coordinators';
 import { PeersService } from '@relevo/rpc/gen/cluster/peers';
@@ -54,7 +47,7 @@ export type InterBrokerCall<Request, Response> = (
   deadlineMs?: number,
 ) => Promise<Response>;
 
-export interface InterBrokerCallOptions<Request, Response> {
+export interface InterBrokerCallOptions {
   /**
    * Names the stream that carries this call. Calls with the same lane share a stream, and do not
    * wait behind those of other lanes.
@@ -65,8 +58,6 @@ export interface InterBrokerCallOptions<Request, Response> {
    * back-pressure. Returns a function that is called when the stream ends.
    */
   readonly attach?: (stream: { hold(): void; release(): void }) => () => void;
-  /** The fallback that makes this call to other brokers while `metadata.version` is below 7. */
-  readonly older?: (broker: BrokerId, request: Request, deadlineMs: number) => Promise<Response>;
 }
 
 /** Opens a stream to `broker`, which may be this one. Never throws: failures end the stream. */
@@ -85,7 +76,7 @@ export interface InterBrokerCallsDeps extends InterBrokerConnectionsDeps {
   readonly logger: Logger;
 }
 
-interface Handler extends Pick<InterBrokerCallOptions<unknown, unknown>, 'attach'> {
+interface Handler extends Pick<InterBrokerCallOptions, 'attach'> {
   readonly serve: (request: unknown) => Promise<unknown>;
 }
 
@@ -104,11 +95,6 @@ export class InterBrokerCalls extends InterBrokerConnections implements NodeComp
     this.#deps = deps;
   }
 
-  /** The largest message that all brokers accept. */
-  get messageBytesMax(): number {
-    return messageSizeLimitsOf(this.#deps.image().features).messageBytes;
-  }
-
   /**
    * Registers this broker's handler for `call`, and returns a function that sends the call to any
    * broker.
@@ -116,7 +102,7 @@ export class InterBrokerCalls extends InterBrokerConnections implements NodeComp
   define<Request, Response>(
     call: BrokerCallDefinition<Request, Response>,
     handler: NoInfer<(request: Request) => Promise<Response>>,
-    options: NoInfer<InterBrokerCallOptions<Request, Response>> = {},
+    options: InterBrokerCallOptions = {},
   ): InterBrokerCall<Request, Response> {
     const { name } = call;
     const { attach } = options;
@@ -130,7 +116,7 @@ export class InterBrokerCalls extends InterBrokerConnections implements NodeComp
   /** Returns a function that sends `call` to any broker. If that is the local broker, it runs `handler` directly. */
   sender<Request, Response>(
     call: BrokerCallDefinition<Request, Response>,
-    { lane = '', attach, older }: NoInfer<InterBrokerCallOptions<Request, Response>> = {},
+    { lane = '', attach }: InterBrokerCallOptions = {},
     handler?: NoInfer<(request: Request) => Promise<Response>>,
   ): InterBrokerCall<Request, Response> {
     const { name } = call;
@@ -139,8 +125,6 @@ export class InterBrokerCalls extends InterBrokerConnections implements NodeComp
     return async (broker, request, deadlineMs = DEADLINE_MS) => {
       if (broker === this.#localId && handler) return handler(request);
       try {
-        if (older !== undefined && this.#isBelowLevel)
-          return await older(broker, request, deadlineMs);
         const answer = await link.call(
           broker,
           (id) => encodeBrokerCallValue(id, name, request),
@@ -161,13 +145,11 @@ export class InterBrokerCalls extends InterBrokerConnections implements NodeComp
 
   /**
    * Registers the handler for a kind of inter-broker stream, and returns a function that opens such
-   * a stream to any broker. Each one is a separate gRPC stream, with its own flow control. `older`
-   * is the fallback that is used while `metadata.version` is below 7.
+   * a stream to any broker. Each one is a separate gRPC stream, with its own flow control.
    */
   defineStream<Head, Request, Response>(
     { name, ...schemas }: BrokerStreamDefinition<Head, Request, Response>,
     handler: NoInfer<StreamHandler<Head, Request, Response>>,
-    older?: NoInfer<InterBrokerStreamOpener<Head, Request, Response>>,
   ): InterBrokerStreamOpener<Head, Request, Response> {
     assert(!this.#streamHandlers.has(name), `the stream "${name}" is defined once`);
     const read = <Value>(what: keyof typeof schemas, part: CallPart): Value =>
@@ -181,7 +163,6 @@ export class InterBrokerCalls extends InterBrokerConnections implements NodeComp
       if (broker === this.#localId) {
         return openLocalStream(this.#deps.timers, events, (stream) => handler(head, stream));
       }
-      if (older !== undefined && this.#isBelowLevel) return older(broker, head, events);
       const stream: RpcStreamSender<CallPart> = this.open(broker, PeersService.stream, {
         onMessage: (part) => {
           try {
@@ -221,7 +202,7 @@ export class InterBrokerCalls extends InterBrokerConnections implements NodeComp
   defineLinked<Request extends { readonly id: number }, Response extends { readonly id: number }>(
     method: Method<Request, Response, 'bidi'>,
     handler: NoInfer<(request: Request) => Promise<Response>>,
-    attach?: InterBrokerCallOptions<Request, Response>['attach'],
+    attach?: InterBrokerCallOptions['attach'],
   ): InterBrokerCall<Request, Response> {
     const link = this.link(method, { idOf: ({ id }) => id, hasBackPressure: attach !== undefined });
     const serve = (stream: RpcStreamSender<Response>): StreamEvents<Request> => {
@@ -244,13 +225,6 @@ export class InterBrokerCalls extends InterBrokerConnections implements NodeComp
       createRpcRoute(CoordinatorsService.calls, (stream) => this.#serveCalls(stream)),
       createRpcRoute(PeersService.stream, (stream) => this.#serveStream(stream)),
     ];
-  }
-
-  get #isBelowLevel(): boolean {
-    return (
-      finalizedFeatureLevel(this.#deps.image().features, METADATA_VERSION) <
-      INTER_BROKER_SERVICE_FEATURE_LEVEL
-    );
   }
 
   #newLane(hasBackPressure: boolean): MultiplexedLink<CallPart, CallPart> {
@@ -276,7 +250,7 @@ export class InterBrokerCalls extends InterBrokerConnections implements NodeComp
   }
 
   #outboxOf(stream: RpcStreamSender<CallBatch>): BrokerCallOutbox {
-    return new BrokerCallOutbox(stream, this.#deps.timers, () => this.messageBytesMax);
+    return new BrokerCallOutbox(stream, this.#deps.timers);
   }
 
   #serveCalls(stream: RpcStreamSender<CallBatch>): StreamEvents<CallBatch> {

@@ -36,5 +36,5 @@ export const defineSwapKeyedSendPlans = (
 export const defineKeyedSendAppendRun = (
   brokerCalls: InterBrokerCalls,
   serve: (request: AppendRunRequest) => Promise<AppendRunResponse>,
-  attach: InterBrokerCallOptions<AppendRunRequest, AppendRunResponse>['attach'],
+  attach: InterBrokerCallOptions['attach'],
 ): KeyedSendAppendRunCall => brokerCalls.defineLinked(KeyedSendsService.append, serve, attach);

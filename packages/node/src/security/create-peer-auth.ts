@@ -6,32 +6,41 @@ import type { MetadataPublisher } from '../metadata/metadata-publisher.ts';
 import type { NodeDeps } from '../node-deps.ts';
 import { PeerAuth } from './peer-auth.ts';
 
-/** Sets up the authentication between nodes. Returns undefined if the cluster has no secret. */
+/** What a running node knows of the others. */
+interface Knowledge {
+  readonly publisher: MetadataPublisher;
+  readonly known: KnownVoters;
+}
+
+/**
+ * Sets up the authentication between nodes. Returns undefined if the cluster has no secret.
+ * Without `knowledge`, it is only good for calling other nodes.
+ */
 export function createPeerAuth(
   config: NodeConfig,
   deps: NodeDeps,
-  publisher: MetadataPublisher,
-  known: KnownVoters,
+  knowledge?: Knowledge,
 ): PeerAuth | undefined {
   if (deps.clusterSecrets.length === 0) return undefined;
-  const nodeId = config['node.id'];
-  const others = (): ReadonlyMap<BrokerId, string> => {
-    const found = new Map<BrokerId, string>();
-    for (const { id, address } of known.voters()) {
-      if (id !== nodeId) found.set(brokerId(id), address);
-    }
-    for (const { id, fenced, peerAddress } of publisher.image().brokers.values()) {
-      if (id !== nodeId && !fenced) found.set(id, peerAddress);
-    }
-    return found;
-  };
   return new PeerAuth(
-    { ...deps, others },
+    { ...deps, others: () => (knowledge ? otherNodesOf(config, knowledge) : new Map()) },
     {
-      nodeId,
+      nodeId: config['node.id'],
       clusterId: config['cluster.id'],
       secrets: deps.clusterSecrets,
       required: config['cluster.auth.required'],
     },
   );
+}
+
+/** The addresses of the other voters, and of the other brokers that are not fenced. */
+function otherNodesOf(
+  config: NodeConfig,
+  { publisher, known }: Knowledge,
+): ReadonlyMap<BrokerId, string> {
+  const found = new Map(known.voters().map(({ id, address }) => [brokerId(id), address]));
+  for (const { id, fenced, peerAddress } of publisher.image().brokers.values())
+    if (!fenced) found.set(id, peerAddress);
+  found.delete(brokerId(config['node.id']));
+  return found;
 }

@@ -21,7 +21,6 @@ import type {
   StreamEvents,
   Timers,
 } from '@relevo/base/ports';
-import { DiscoveryService } from '@relevo/rpc/gen/cluster/discovery';
 import {
   MemberChallengeCodec,
   MemberHelloCodec,
@@ -39,12 +38,6 @@ import type { ClusterSecretMismatchTracker } from './cluster-secret-mismatch-tra
  * buffered bytes, `send` returns false to signal back-pressure.
  */
 const WAITING_BYTES_MAX = 8 * 2 ** 20;
-/** Methods that older nodes lack. UNIMPLEMENTED is returned unchanged for them, because their callers handle it. */
-const OPTIONAL_CALLS = new Set(
-  [DiscoveryService.identify, DiscoveryService.callBack, DiscoveryService.readClock].map(
-    ({ path }) => path,
-  ),
-);
 
 export interface PeerAuthChannelDeps {
   readonly timers: Timers;
@@ -301,9 +294,7 @@ class PeerAuthStream<Out, In> implements RpcStreamSender<Out> {
         this.#retryUnauthenticated();
         return;
       }
-      this.#events.onEnd(
-        OPTIONAL_CALLS.has(this.#method.path) ? error : this.#unimplementedError(),
-      );
+      this.#events.onEnd(this.#unimplementedError());
     } else {
       this.#events.onEnd(error ?? this.#authFailureError('it ended the call'));
     }

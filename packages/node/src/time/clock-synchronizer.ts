@@ -209,8 +209,7 @@ export class ClockSynchronizer implements NodeComponent {
     const sentMs = clock.monotonicMs();
     const timeoutMs = overloadAdjustedTimeoutMs(this.#deps, ANSWER_MS);
     const answer = await otherNodes.call(address, DiscoveryService.readClock, request, timeoutMs);
-    if (answer === 'tooOld') round.answered.add(nodeId);
-    if (answer === 'tooOld' || answer === 'silent' || answer.nodeId !== nodeId) return;
+    if (answer === 'silent' || answer.nodeId !== nodeId) return;
     const roundTripMs = clock.monotonicMs() - sentMs;
     if (roundTripMs > ROUND_TRIP_MAX_MS) return void round.late.add(nodeId);
     const readAtMs = sentMs + roundTripMs / 2;

@@ -2,7 +2,6 @@
 import { Balancer } from '#compiled/controller/balancer';
 import { notControllerError } from '#compiled/controller/controller-errors';
 import { ApiError } from '@relevo/base/errors';
-import { METADATA_VERSION, REPLICA_MOVES_FEATURE_LEVEL } from '@relevo/controller/cluster/features';
 import { EMPTY_IMAGE } from '@relevo/controller/image';
 import { SimulationWorld } from '@relevo/simulation/world';
 import { expect, test } from 'vitest';
@@ -10,7 +9,6 @@ import { expect, test } from 'vitest';
 /** The first round records that no broker is lost any more, and then plans the rebalance. */
 const IMAGE = {
   ...EMPTY_IMAGE,
-  features: new Map([[METADATA_VERSION, REPLICA_MOVES_FEATURE_LEVEL]]),
   balancer: { ...EMPTY_IMAGE.balancer, lost: [7], rebalance: 'requested' },
 };
 

@@ -197,7 +197,7 @@ export class ControllerWorld {
       node.fatal ??= error;
       node.lifecycle.stop();
     };
-    const features = featureCheckComponent(supported, { onFatal });
+    const features = featureCheckComponent(supported, { onFatal }, node.lifecycle);
     node.publisher.subscribe((delta, image) => features.imageChanged?.(delta, image));
     const routes = [
       ...(node.service?.routes() ?? []),

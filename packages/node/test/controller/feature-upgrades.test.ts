@@ -39,15 +39,15 @@ test('a new cluster uses the highest level at once', async () => {
 test('the level rises after the last node was upgraded; then an old one cannot start', async () => {
   const cluster = new ControllerWorld({ controllers: [1, 2] });
   await cluster.run(async () => {
-    await cluster.boot([1, 2, 3], { supported: supports(1) });
+    await cluster.boot([1, 2, 3], { supported: supports(31) });
     cluster.quorum.lead(brokerId(1));
     await cluster.until('all serve', () =>
       [1, 2, 3].every((id) => !cluster.node(id).lifecycle.fenced),
     );
-    await upgrade(cluster, 1, supports(5));
-    await upgrade(cluster, 2, supports(4));
+    await upgrade(cluster, 1, supports(35));
+    await upgrade(cluster, 2, supports(34));
     await cluster.world.sleep(10_000);
-    expect(levelIn(cluster)).toBe(1);
+    expect(levelIn(cluster)).toBe(31);
     const [feature] = cluster.active().service?.features() ?? [];
     expect(feature?.waitingFor).toContain('node 3 does not support it');
 
@@ -55,20 +55,20 @@ test('the level rises after the last node was upgraded; then an old one cannot s
     await cluster.create('t', { assignment: [[brokerId(3)]] });
     await cluster.kill(3);
     await cluster.world.sleep(10_000);
-    expect(levelIn(cluster)).toBe(1);
+    expect(levelIn(cluster)).toBe(31);
     expect(cluster.active().service?.features()[0]?.waitingFor).toContain(
       'node 3 at node-3:1 does not answer',
     );
 
-    await cluster.boot([3], { supported: supports(6) });
-    await cluster.until('the common level is finalized', () => levelIn(cluster) === 4);
+    await cluster.boot([3], { supported: supports(36) });
+    await cluster.until('the common level is finalized', () => levelIn(cluster) === 34);
 
     await cluster.kill(3);
-    await cluster.boot([3], { supported: supports(1) });
+    await cluster.boot([3], { supported: supports(31) });
     await cluster.until('3 has given up', () => cluster.node(3).fatal !== undefined);
     expect(cluster.node(3).fatal?.message).toContain(
-      'the cluster uses metadata.version 4, and this node supports 0 to 1: start the version',
+      'the cluster uses metadata.version 34, and this node supports 0 to 31: start the version',
     );
-    expect(levelIn(cluster)).toBe(4);
+    expect(levelIn(cluster)).toBe(34);
   });
 });

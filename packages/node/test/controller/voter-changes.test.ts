@@ -61,54 +61,11 @@ test('a learner that is down does not keep another node from joining', async () 
   });
 });
 
-test('below level 8, only a stopped voter is removed; it is added again when it starts', async () => {
-  const it = new QuorumWorld([1, 2, 3]);
-  await it.world.run(async () => {
-    const leader = await founded(it, 3);
-    const follower = followerOf(it, leader);
-    await it.world.sleep(500);
-    const outcome = (id: number): Promise<unknown> =>
-      removeVoter(leader, id).catch((error: unknown) => error);
-    expect(await outcome(9)).toMatchObject({ code: 'VOTER_NOT_FOUND' });
-    expect(await outcome(leader.id)).toMatchObject({ code: 'INVALID_REQUEST' });
-    expect(await outcome(follower.id)).toMatchObject({ code: 'INVALID_REQUEST' });
-    await follower.process.kill({ unsynced: 'keep' });
-    await it.world.sleep(200);
-    // The second call must not say that it is gone before the first is committed.
-    const both = await Promise.all([outcome(follower.id), outcome(follower.id)]);
-    expect(both).toMatchObject([undefined, { code: 'VOTER_NOT_FOUND' }]);
-    expect(votersOf(leader)).not.toContain(follower.id);
-    expect(await outcome(leader.id)).toMatchObject({
-      message: expect.stringContaining('stop it first'),
-    });
-    await expect(changesOn(leader).add(brokerId(follower.id))).rejects.toMatchObject({
-      code: 'UNSUPPORTED_VERSION',
-    });
-    await it.boot(follower.id);
-    await it.until('it votes again', () => votersOf(leader).includes(follower.id));
-  });
-});
-
-test('below level 8, a voter that was removed while it was paused is added again', async () => {
-  const it = new QuorumWorld([1, 2, 3]);
-  await it.world.run(async () => {
-    const leader = await founded(it, 3);
-    const follower = followerOf(it, leader);
-    await it.world.sleep(2000);
-    follower.process.pause();
-    await it.world.sleep(3000);
-    await removeVoter(leader, follower.id);
-    follower.process.resume();
-    await it.until('it votes again', () => votersOf(leader).includes(follower.id), 10_000);
-  });
-});
-
 const NOBODY = new Set<never>();
 
 /** At level 8, with a broker in each of the racks, from id 1. */
 const imageWith = (racks: string): ClusterImage => ({
   ...EMPTY_IMAGE,
-  features: new Map([['metadata.version', 8]]),
   brokers: new Map(
     racks.split('').map((rack, at) => [brokerId(at + 1), { rack, fenced: false } as BrokerImage]),
   ),

@@ -60,15 +60,3 @@ test('the state of groups gets all its replicas, or is not created yet', () =>
     const policy = described?.config.find(({ name }) => name === 'cleanup.policy');
     expect(policy?.value).toBe('compact');
   }));
-
-test('groups wait until all nodes of the cluster know them', () =>
-  running(
-    { brokers: 1, settings: () => ({ 'metadata.version.max': '2' }) },
-    async (world, cluster, channel) => {
-      cluster.bootAll();
-      await world.until('the broker serves', serves(cluster, 0), 60_000);
-      expect(await find(channel)).toMatch(
-        /^COORDINATOR_NOT_AVAILABLE: groups need metadata\.version 3/,
-      );
-    },
-  ));

@@ -54,14 +54,9 @@ test('a snapshot that takes several turns has the same bytes, and gives the same
   expect(imageHash(decodeMetadataSnapshot(bytes))).toBe(imageHash(image));
 });
 
-test.each([
-  [13, 1],
-  [14, 3],
-])('at level %i, a broker gets a large snapshot in %i messages', async (level, count) => {
-  const image = {
-    ...imageAfter(creation(1, 11_000)),
-    features: new Map([['metadata.version', level]]),
-  };
+test('a broker gets a large snapshot in several messages', async () => {
+  const image = imageAfter(creation(1, 11_000));
+
   const world = new SimulationWorld({ seed: 1 });
   const parts: MetadataLogPart[] = [];
   await world.run(async () => {
@@ -82,7 +77,7 @@ test.each([
     });
   });
   const pieces = parts.slice(1).map((part) => part.snapshot?.records ?? part.snapshotRecords);
-  expect(pieces).toHaveLength(count);
+  expect(pieces).toHaveLength(3);
   const received = imageFromSnapshot({
     index: 1,
     term: 1,

@@ -6,16 +6,9 @@ import type { RpcStreamSender } from '@relevo/base/ports';
 import { InterBrokerCalls } from '#compiled/peers/inter-broker-calls';
 import { BROKER_ACTIVITY_REPORT_STREAM } from '#compiled/peers/calls/inspection';
 import { MQTT_RETAINED_COORDINATOR_CALL } from '#compiled/peers/calls/mqtt';
-import {
-  PROXY_SHARE_ACKNOWLEDGE_CALL,
-  PROXY_SHARE_RELEASE_ALL_CALL,
-} from '#compiled/peers/calls/queues';
+import { PROXY_SHARE_ACKNOWLEDGE_CALL } from '#compiled/peers/calls/queues';
 import { OFFSET_LEASES_PROGRESS_CALL } from '#compiled/peers/calls/stateless';
 import { NoAnswerError } from '#compiled/peers/inter-broker-connections';
-import {
-  createLegacyGroupForwarder,
-  legacyGroupRpcRoutes,
-} from '#compiled/peers/legacy-group-calls';
 import { SimulationWorld } from '@relevo/simulation/world';
 import { describe, expect, test } from 'vitest';
 
@@ -36,7 +29,6 @@ interface TwoBrokers {
   /** What either has logged as an error. */
   readonly errors: string[];
   readonly fence: () => void;
-  readonly features: Map<string, number>;
   /** Until all messages have arrived. */
   readonly settle: () => Promise<void>;
 }
@@ -44,21 +36,14 @@ interface TwoBrokers {
 async function withTwoBrokers(scenario: (brokers: TwoBrokers) => Promise<void>): Promise<void> {
   const world = new SimulationWorld({ seed: 1, limitMs: 600_000 });
   const other = { peerAddress: 'broker-2:1', fenced: false };
-  const known = { features: new Map(), brokers: new Map([[OTHER, other]]) };
+  const known = { brokers: new Map([[OTHER, other]]) };
   const errors = [];
   const logger = { error: (_, { error }) => errors.push(error) };
   const boot = (id: number): Promise<InterBrokerCalls> =>
     new Promise((resolve) => {
       world.process(`broker-${id}`).boot((ports) => {
         const calls = new InterBrokerCalls(brokerId(id), { ...ports, logger, image: () => known });
-        const routes = [
-          ...calls.routes(),
-          ...legacyGroupRpcRoutes(
-            async (call) => ({ exists: true, call }),
-            async () => [],
-          ),
-        ];
-        void ports.transport.listen(`broker-${id}:1`, routes).then(() => resolve(calls));
+        void ports.transport.listen(`broker-${id}:1`, calls.routes()).then(() => resolve(calls));
       });
     });
   await world.run(async () => {
@@ -70,7 +55,6 @@ async function withTwoBrokers(scenario: (brokers: TwoBrokers) => Promise<void>):
         caller.imageChanged();
       },
       errors,
-      features: known.features,
       settle: () => world.sleep(1_000),
     });
   });
@@ -99,25 +83,6 @@ test('a call without an answer ends at its deadline, or when the broker is fence
     expect(await call(OTHER, 1)).toBe(1);
     fence();
     await expect(hanging).rejects.toThrow('it is fenced');
-  }));
-
-test('other brokers are reached by the older route below metadata.version 7', () =>
-  withTwoBrokers(async ({ both, features }) => {
-    const call = both((calls) =>
-      calls.define(unchecked('echo'), answer, { older: async () => 'older' }),
-    );
-    features.set('metadata.version', 6);
-    expect([await call(OTHER, 1), await call(HERE, 1)]).toEqual(['older', 1]);
-    features.set('metadata.version', 7);
-    expect(await call(OTHER, 1)).toBe(1);
-  }));
-
-test('bytes that a coordinator has read from a socket survive the older route', () =>
-  withTwoBrokers(async ({ both }) => {
-    const call = both((calls) => createLegacyGroupForwarder(calls));
-    const request = { group: 'g', topicIds: [], extra: Buffer.of(1, 2) };
-    const answered = await call(OTHER, { kind: 'lockShareGroup', request }, 1_000);
-    expect(answered.call.request.extra).toEqual(Uint8Array.of(1, 2));
   }));
 
 test('a lane that is held back does not delay the others', () =>
@@ -254,12 +219,4 @@ describe('what arrives is checked', () => {
       expect(refusal).toEqual({ code: read, message: 'why' });
     }),
   );
-
-  test('a broker of metadata.version 5 names no caller', () =>
-    withTwoBrokers(async ({ both }) => {
-      const call = both((calls) =>
-        calls.define(PROXY_SHARE_RELEASE_ALL_CALL, async () => undefined),
-      );
-      await expect(call(OTHER, { group: 'g', member: 'm' })).resolves.toBeUndefined();
-    }));
 });

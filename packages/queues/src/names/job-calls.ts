@@ -86,7 +86,6 @@ export class SingleJobService {
     const { access, names, image, freshness } = this.#deps;
     access.check(caller, operation, 'group', asked.group);
     access.check(caller, operation, 'topic', asked.topic);
-    await names.checkLevel();
     if (!image().topicsByName.has(asked.topic)) await freshness.untilCurrent();
     const at = names.keyOf(existingTopic(this.#deps, caller, asked.topic), jobId);
     const name = jobNameUnlessLostInFailover(at.topic, await names.settled(at));

@@ -12,11 +12,6 @@ import type { InjectableIoPorts } from '@relevo/base/ports';
 import { backoffMs } from '@relevo/base/retry';
 import type { RetryPolicy } from '@relevo/base/retry';
 import { sleep } from '@relevo/base/sleep';
-import {
-  JOB_NAMES_FEATURE_LEVEL,
-  METADATA_VERSION,
-  finalizedFeatureLevel,
-} from '@relevo/controller/cluster/features';
 import type { ClusterImage, LiveTopic } from '@relevo/controller/image';
 import { JOB_NAME_KEY_PREFIX } from '@relevo/coordination/idempotency/name-shard';
 import { EARLIEST_TIMESTAMP } from '@relevo/groups/log-offset-lookup';
@@ -59,20 +54,6 @@ export class JobNameStore {
 
   constructor(deps: JobNameStoreDeps) {
     this.#deps = deps;
-  }
-
-  get hasLevel(): boolean {
-    return (
-      finalizedFeatureLevel(this.#deps.image().features, METADATA_VERSION) >=
-      JOB_NAMES_FEATURE_LEVEL
-    );
-  }
-
-  async checkLevel(): Promise<void> {
-    if (!this.hasLevel) await this.#deps.freshness.untilCurrent();
-    if (this.hasLevel) return;
-    const message = `a jobId needs ${METADATA_VERSION} ${JOB_NAMES_FEATURE_LEVEL}: upgrade all nodes, and remove metadata.version.max if it is set`;
-    throw new ApiError('UNSUPPORTED_VERSION', message);
   }
 
   keyOf(topic: LiveTopic, jobId: string): JobNameKey {

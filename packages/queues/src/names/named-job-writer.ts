@@ -125,12 +125,11 @@ export class NamedJobWriter {
     entry: Entry,
     knownQueues: Set<string>,
   ): Promise<void> {
-    const { access, names, queues } = this.#deps;
+    const { access, queues } = this.#deps;
     const { id, jobId, replaceIn } = entry.record;
     try {
       if (id !== '' && jobId + replaceIn !== '')
         throw new ApiError('INVALID_REQUEST', 'a record with an id has no jobId and no replaceIn');
-      if (jobId !== '') await names.checkLevel();
       if (replaceIn === '') return;
       access.check(caller, 'cancelJobs', 'group', replaceIn);
       access.check(caller, 'cancelJobs', 'topic', topic.name);
@@ -223,13 +222,13 @@ export class NamedJobWriter {
     request: NamedSend,
     records: readonly RecordWithId[],
   ): Promise<(NamedJobSendResult | ApiError)[]> {
-    const { names, topicQueues, image } = this.#deps;
+    const { topicQueues, image } = this.#deps;
     const outcomes = await sendDeduplicated(this.#deps, caller, { ...request, records });
     const repeats = outcomes.flatMap((one, at) =>
       one instanceof ApiError || !one.isRepeat || records[at]?.store ? [] : one.receipt,
     );
     const topic = image().topicsByName.get(request.topic);
-    if (topic === undefined || !names.hasLevel) return outcomes;
+    if (topic === undefined) return outcomes;
     // A send with an id must not fail because of a queue.
     const cancelled = await topicQueues.cancelled(topic, repeats).catch(ignoreApiError);
     return outcomes.map((one) =>

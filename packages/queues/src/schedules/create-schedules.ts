@@ -1,6 +1,5 @@
 /** Builds the service for schedules, their coordinator, and the writer of their ticks. */
 import { brokerId, uuid } from '@relevo/base/ids';
-import { JOB_CONTROL_FEATURE_LEVEL } from '@relevo/controller/cluster/features';
 import { userRecreationEpoch } from '@relevo/controller/parts/deleted-users';
 import { checkTopicStateAllows, topicStateError } from '@relevo/controller/topics/topic-state';
 import type { ScheduleCoordinatorCallTypes } from '@relevo/coordination/schedules/schedule-calls';
@@ -36,7 +35,6 @@ export function createScheduleService(
     {
       call: defineLocalCoordinatorCall<ScheduleCoordinatorCallTypes>(SCHEDULES_TOPIC),
       brokerId: brokerId(config['node.id']),
-      level: JOB_CONTROL_FEATURE_LEVEL,
       partitions: 1,
       replicationFactor: config[replicationSetting],
       segmentBytes: config['offsets.topic.segment.bytes'],

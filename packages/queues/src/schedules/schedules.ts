@@ -2,11 +2,6 @@
 import { ApiError } from '@relevo/base/errors';
 import { uuid } from '@relevo/base/ids';
 import { ANONYMOUS_USER_NAME } from '@relevo/base/rights';
-import {
-  JOB_CONTROL_FEATURE_LEVEL,
-  METADATA_VERSION,
-  finalizedFeatureLevel,
-} from '@relevo/controller/cluster/features';
 import { userRecreationEpoch } from '@relevo/controller/parts/deleted-users';
 import { lastTopicNameOf } from '@relevo/controller/metadata/topic-image';
 import { mayManageSchedule } from '@relevo/coordination/schedules/schedule-calls';
@@ -50,7 +45,7 @@ export class ScheduleService {
 
   /** Creates or changes a schedule. Returns the planned time of its first unwritten tick. */
   async declare(caller: Caller, wanted: NewSchedule): Promise<number> {
-    const { access, image, freshness, relay, clock } = this.#deps;
+    const { access, freshness, relay, clock } = this.#deps;
     const { name } = wanted;
     access.check(caller, 'declareSchedule', 'topic', wanted.topic);
     if (!NAME.test(name)) {
@@ -65,10 +60,6 @@ export class ScheduleService {
       );
     const [timing, record] = [validateScheduleTiming(wanted), storedScheduleRecord(wanted)];
     await freshness.untilCurrent();
-    if (finalizedFeatureLevel(image().features, METADATA_VERSION) < JOB_CONTROL_FEATURE_LEVEL) {
-      const message = `schedules need ${METADATA_VERSION} ${JOB_CONTROL_FEATURE_LEVEL}: upgrade all nodes, and remove metadata.version.max if it is set`;
-      throw new ApiError('UNSUPPORTED_VERSION', message);
-    }
     const topic = await relay.producer.topic(wanted.topic);
     if (topic.internal)
       throw new ApiError(

@@ -4,7 +4,7 @@
  */
 import { ApiError } from '@relevo/base/errors';
 import { ZERO_UUID } from '@relevo/base/ids';
-import { LEGACY_RPC_MESSAGE_BYTES_MAX } from '@relevo/base/limits';
+import { CLIENT_MESSAGE_BYTES_DEFAULT } from '@relevo/base/limits';
 import { WORKER_JOBS_MAX, WORKER_TOPICS_MAX } from '@relevo/client-core/work/held-job';
 import type {
   CancelledJob,
@@ -29,7 +29,6 @@ import {
   REQUEST_ENTRIES_PER_TURN,
   checkRequestEntryCount,
 } from '@relevo/services/core/request-limits';
-import { supportsJobControl } from '../shares/jobs-level.ts';
 import type { JobLockReclaimOutcome } from '../shares/share-io.ts';
 import type { JobLockHolders } from './lock-holders.ts';
 import type { WorkerPriorities } from './worker-priorities.ts';
@@ -249,7 +248,7 @@ export class LeaderSideQueueWorkerStream implements QueueWorkerStreamListener<Re
     return {
       caller: this.#call.caller,
       holder,
-      receiveBytesMax: open.receiveBytesMax || LEGACY_RPC_MESSAGE_BYTES_MAX,
+      receiveBytesMax: open.receiveBytesMax || CLIENT_MESSAGE_BYTES_DEFAULT,
       isPrioritized:
         open.prioritized === undefined && open.topics.length > 1
           ? this.#priorities.lookUp({
@@ -334,7 +333,7 @@ export class LeaderSideQueueWorkerStream implements QueueWorkerStreamListener<Re
     // that id it may hold jobs of topics that this stream has not subscribed to.
     const action =
       this.#deps.topics.refusal(this.#call.caller, 'takeJobs', range) ??
-      validateJobAction(range.action, this.#deps.image());
+      validateJobAction(range.action);
     if ('code' in action) done(action);
     else {
       const acknowledgements = [{ ...toShareAcknowledgement(action), firstOffset, lastOffset }];
@@ -401,7 +400,7 @@ export class LeaderSideQueueWorkerStream implements QueueWorkerStreamListener<Re
       outcomes: outbox.outcomes,
       stopped: this.#state === 'stopping' && this.#feeds.every(({ isIdle }) => isIdle),
       warning: outbox.warning,
-      takesClaims: supportsJobControl(this.#deps.image()),
+      takesClaims: true,
       isUnordered,
       claims: outbox.claims,
       cancelled: lost.length === 0 ? outbox.cancelled : [...outbox.cancelled, ...lost],

@@ -8,8 +8,6 @@ import { partitionName } from '@relevo/base/ids';
 import type { Uuid } from '@relevo/base/ids';
 import type { JobCopyOffsetLink } from '@relevo/client-core/work/job-copy';
 import { redriveTransactionalAndGroupId } from '@relevo/client-core/work/redrive-id';
-import { JOB_NAMES_FEATURE_LEVEL, METADATA_VERSION } from '@relevo/controller/cluster/features';
-import { checkShareGroupsLevel } from '@relevo/controller/settings/group-commands';
 import type {
   DescribedGroupSetting,
   ShareOffsetReset,
@@ -28,7 +26,6 @@ import type {
   OffsetResetPlannerDeps,
 } from '@relevo/groups/reset-planner';
 import { retryWhile } from '@relevo/node/coordinators/retries';
-import { checkShareGroupsSupported } from '@relevo/node/coordinators/share-level';
 import type { PeekedJob, SharePartitionDescription } from '@relevo/node/peers/calls/queues';
 import type { PartitionAddress, Refusal } from '@relevo/replicas/partition-io';
 import type { AccessControl } from '@relevo/services/core/access';
@@ -41,7 +38,6 @@ import type {
   CurrentSettingValues,
   ResolvedSettingChange,
 } from '@relevo/services/core/setting-changes';
-import { supportsJobControl, jobControlUnsupportedError } from '../shares/jobs-level.ts';
 import type { SharePartitionStartOffset } from '../shares/share-io.ts';
 import { withoutStrayQueues } from '../shares/stray-queues.ts';
 import { deadLetterWriterPrincipal } from '@relevo/services/core/owners';
@@ -185,7 +181,6 @@ export class QueueAdmin {
     group: string,
   ): Promise<void> {
     this.#access.check(caller, operation, 'group', group);
-    checkShareGroupsSupported(this.#deps);
     const exists =
       (await this.#settings.describe(group)).some(({ isDefault }) => !isDefault) ||
       (await this.#deps.shares.starts(group)).length > 0 ||
@@ -218,7 +213,6 @@ export class QueueAdmin {
    */
   async describe(caller: Caller, group: string): Promise<QueueDescription> {
     this.#access.check(caller, 'describeGroup', 'group', group);
-    checkShareGroupsSupported(this.#deps);
     const all = await this.#settings.describe(group);
     const description = await this.members(caller, group).catch((error: unknown) => {
       const isUnknown = error instanceof ApiError && error.code === 'GROUP_ID_NOT_FOUND';
@@ -317,8 +311,8 @@ export class QueueAdmin {
         `the state must be one of ${LISTABLE_OR_DELETED_STATES.join(', ')}`,
       );
     const at = await this.#authorizePartitionAccess(caller, request);
-    if (from > 0 || state === 'deleted' || FINISHED_JOB_STATES.some((one) => one === state))
-      await this.#checkCopiesLevel('this list of jobs');
+    if (from > 0 || state === 'deleted' || FINISHED_JOB_STATES.some((one) => one === state)) {
+    }
     return this.#deps.shares.peek(group, at, limit, { state, from });
   }
 
@@ -326,7 +320,6 @@ export class QueueAdmin {
   async admitRetry(caller: Caller, request: InQueue): Promise<PartitionAddress> {
     const at = await this.#authorizePartitionAccess(caller, request, 'cancelJobs');
     this.#access.check(caller, 'produce', 'topic', request.topic);
-    await this.#checkCopiesLevel('retrying a job');
     await this.checkReads(request.group, request.topic);
     return at;
   }
@@ -361,7 +354,6 @@ export class QueueAdmin {
     const { shares } = this.#deps;
     const { group } = request;
     const at = await this.#authorizePartitionAccess(caller, request, 'cancelJobs');
-    await this.#checkJobsLevel('cancelling a job');
     await this.checkReads(group, request.topic);
     const { offset } = await this.copies.newest(group, at, request.offset);
     const { state, isCancelled = false } = await shares.cancel(group, at, offset);
@@ -379,7 +371,6 @@ export class QueueAdmin {
   ): Promise<{ jobs: (FailedJob & { topic: string })[]; total: number }> {
     this.#access.check(caller, 'peekJobs', 'group', group);
     checkLimit(limit);
-    await this.#checkJobsLevel('listing failed jobs');
     const all = await this.#offsets(group);
     // Describing the group throws if there is none, so that a mistyped name does not look like a healthy queue.
     if (all.length === 0) await this.#deps.groups.call('describeShareGroup', { group });
@@ -606,20 +597,6 @@ export class QueueAdmin {
     return known === undefined || known.internal ? { topic } : { topic, topicId: known.id };
   }
 
-  async #checkJobsLevel(action: string): Promise<void> {
-    const { image, freshness } = this.#deps;
-    if (!supportsJobControl(image())) await freshness.untilCurrent();
-    const refusal = jobControlUnsupportedError(image(), action);
-    if (refusal !== undefined) throw new ApiError(refusal.code, refusal.message);
-  }
-
-  async #checkCopiesLevel(action: string): Promise<void> {
-    if (!this.copies.areSupported) await this.#deps.freshness.untilCurrent();
-    if (this.copies.areSupported) return;
-    const message = `${action} needs ${METADATA_VERSION} ${JOB_NAMES_FEATURE_LEVEL}: upgrade all nodes first`;
-    throw new ApiError('UNSUPPORTED_VERSION', message);
-  }
-
   async #authorizePartitionAccess(
     caller: Caller,
     { group, topic, partition }: InQueue,
@@ -631,7 +608,6 @@ export class QueueAdmin {
     // The partition may just have been created through another broker.
     if (image().topicsByName.get(topic)?.partitions[partition] === undefined)
       await freshness.untilCurrent();
-    checkShareGroupsLevel(image());
     checkGroupId(group);
     return { topicId: checkQueueCanReadPartition(this.#deps, caller, topic, partition), partition };
   }
@@ -650,7 +626,6 @@ export class QueueAdmin {
   async #offsets(group: string): Promise<readonly QueuePartition[]> {
     const { shares, image } = this.#deps;
     checkGroupId(group);
-    checkShareGroupsSupported(this.#deps);
     const named = (await shares.describe(group)).flatMap((partition) => {
       const topic = image().topicsById.get(partition.topicId as Uuid)?.name;
       return topic === undefined ? [] : [{ ...partition, topic }];
@@ -683,7 +658,6 @@ export class QueueAdmin {
     work: (exists: boolean) => Promise<'delete' | void>,
   ): Promise<void> {
     const { groups } = this.#deps;
-    checkShareGroupsSupported(this.#deps);
     const { exists } = await groups.call('lockShareGroup', { group, topicIds });
     let deletes = false;
     try {

@@ -4,17 +4,12 @@
  * attempts within milliseconds. They are stored with the queue, so that all brokers apply them.
  */
 import { HANDLER_RETRY } from '@relevo/base/retry';
-import {
-  JOB_NAMES_FEATURE_LEVEL,
-  METADATA_VERSION,
-  finalizedFeatureLevel,
-} from '@relevo/controller/cluster/features';
 import type { ClusterImage } from '@relevo/controller/image';
 import { SHARE_SETTING_DEFINITIONS as SETTINGS } from '@relevo/controller/settings/group-config';
 import type { ShareSettings } from '@relevo/controller/settings/group-config';
 
 /** Returns a queue's defaults by the names of their settings. `broker` has the defaults of share groups. */
-export function queueDefaults(image: ClusterImage, broker: ShareSettings): Map<string, string> {
+export function queueDefaults(broker: ShareSettings): Map<string, string> {
   const defaults = new Map([
     [SETTINGS.autoOffsetReset.name, 'earliest'],
     [SETTINGS.isolationLevel.name, 'read_committed'],
@@ -24,8 +19,7 @@ export function queueDefaults(image: ClusterImage, broker: ShareSettings): Map<s
   // A limit that the operator has chosen for all groups holds for queues too.
   if (broker.deliveryCountLimit === SETTINGS.deliveryCountLimit.schema.byDefault)
     defaults.set(SETTINGS.deliveryCountLimit.name, String(HANDLER_RETRY.attempts));
-  if (finalizedFeatureLevel(image.features, METADATA_VERSION) >= JOB_NAMES_FEATURE_LEVEL)
-    defaults.set(SETTINGS.retryBackoffJitter.name, String(HANDLER_RETRY.jitter));
+  defaults.set(SETTINGS.retryBackoffJitter.name, String(HANDLER_RETRY.jitter));
   return defaults;
 }
 

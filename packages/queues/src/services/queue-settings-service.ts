@@ -52,7 +52,7 @@ export class QueueSettingsService {
 
   /** The defaults in which a queue differs from other share groups, by the names of their settings. */
   get defaults(): ReadonlyMap<string, string> {
-    return queueDefaults(this.#deps.image(), this.#defaults);
+    return queueDefaults(this.#defaults);
   }
 
   /** The effective settings, as far as this broker knows. */

@@ -16,7 +16,6 @@ import {
   JOB_RESULT_BYTES_MAX,
 } from '@relevo/domain/queue-headers';
 import type { GroupCoordinatorAccess } from '@relevo/node/coordinators/group-host';
-import { checkShareGroupsSupported } from '@relevo/node/coordinators/share-level';
 import type { MetadataFreshness } from '@relevo/node/lifecycle/metadata-freshness';
 import type { CompressionCodecs } from '@relevo/record/compression';
 import type { PartitionIo, Refusal } from '@relevo/replicas/partition-io';
@@ -24,7 +23,6 @@ import type { AccessControl } from '@relevo/services/core/access';
 import type { Caller } from '@relevo/services/core/caller';
 import type { FetchMemoryBudget } from '@relevo/services/core/fetch-budget';
 import type { TopicMetadataService } from '@relevo/services/core/topic-metadata-service';
-import { jobControlUnsupportedError } from '../shares/jobs-level.ts';
 import type { BrokerShareGroupApi } from '../shares/share-io.ts';
 import type { QueueSettingsService } from './queue-settings-service.ts';
 
@@ -76,12 +74,11 @@ export const JOB_MESSAGE_TARGET_BYTES: number = 1024 * 1024;
 
 /** Throws an ApiError unless the caller may take jobs from these topics. It does not check that they exist. */
 export function authorizeWorker(
-  { access, image, freshness }: QueueWorkerServiceDeps,
+  { access }: QueueWorkerServiceDeps,
   caller: Caller,
   { group, topics }: WorkerSubscription,
 ): void {
   access.check(caller, 'takeJobs', 'group', group);
-  checkShareGroupsSupported({ image, freshness }, 'LEADER_NOT_AVAILABLE');
   checkGroupId(group);
   const { length } = topics;
   if (length === 0 || length > WORKER_TOPICS_MAX || new Set(topics).size < length) {
@@ -98,10 +95,7 @@ export function authorizeWorker(
  * Validates a worker's action on a job. Returns it with its error text cut to the limit, or a
  * refusal if it is invalid.
  */
-export function validateJobAction(
-  action: ReceivedJobAction,
-  image: ClusterImage,
-): JobAction | Refusal {
+export function validateJobAction(action: ReceivedJobAction): JobAction | Refusal {
   switch (action.case) {
     case 'accept':
       return tooLarge('result', action.value.result) ?? action;
@@ -112,11 +106,7 @@ export function validateJobAction(
       return tooLong(delayMs) ?? { case: 'release', value: { delayMs, error: cut(error) } };
     }
     case 'postpone':
-      return (
-        jobControlUnsupportedError(image, 'postponing a job') ??
-        tooLong(action.value.delayMs) ??
-        action
-      );
+      return tooLong(action.value.delayMs) ?? action;
     case 'reject':
       return { case: 'reject', value: { reason: cut(action.value.reason) } };
     case 'giveBack':

@@ -27,7 +27,6 @@ import type {
   InterBrokerStreamOpener,
 } from '@relevo/node/peers/inter-broker-calls';
 import { QUEUE_WORKER_STREAM } from '@relevo/node/peers/calls/queues';
-import { legacyWorkerRelay } from '@relevo/node/peers/legacy-worker-relay';
 import { INTERNAL_CALLER } from '@relevo/services/core/access';
 import type { Caller } from '@relevo/services/core/caller';
 import type { MemoryReservation } from '@relevo/services/core/memory-pool';
@@ -110,7 +109,6 @@ export function relayWorkerStream(
     QUEUE_WORKER_STREAM,
     // Skip ACL checks (`INTERNAL_CALLER`): the forwarding broker has already authorized the worker.
     (_: Caller, stream) => workers.workAtLeader(INTERNAL_CALLER, stream),
-    legacyWorkerRelay(deps.brokerCalls),
   );
   return (caller, stream) =>
     workers.serve(caller, stream, (call) => new RelayedWorker(call, { ...deps, openAt }));
@@ -252,7 +250,7 @@ class RelayedWorker implements QueueWorkerStreamListener<QueueWorkerRequest> {
       this.#outcomes.push(toJobAcknowledgementResult(id, failure));
       this.#flushSoon();
     };
-    const action = validateJobAction(given, this.#deps.image());
+    const action = validateJobAction(given);
     const job = this.#jobs.get(id);
     if ('code' in action) done(action);
     else if (job === undefined) {

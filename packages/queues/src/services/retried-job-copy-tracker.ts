@@ -9,11 +9,6 @@
  */
 import { ApiError } from '@relevo/base/errors';
 import type { JobCopyOffsetLink } from '@relevo/client-core/work/job-copy';
-import {
-  JOB_NAMES_FEATURE_LEVEL,
-  METADATA_VERSION,
-  finalizedFeatureLevel,
-} from '@relevo/controller/cluster/features';
 import type { ClusterImage } from '@relevo/controller/image';
 import type { MetadataFreshness } from '@relevo/node/lifecycle/metadata-freshness';
 import type { PeekedJob } from '@relevo/node/peers/calls/queues';
@@ -36,14 +31,6 @@ export class RetriedJobCopyTracker {
 
   constructor(deps: RetriedJobCopyTrackerDeps) {
     this.#deps = deps;
-  }
-
-  /** Whether all brokers know links and list jobs by state, as far as this broker knows. */
-  get areSupported(): boolean {
-    return (
-      finalizedFeatureLevel(this.#deps.image().features, METADATA_VERSION) >=
-      JOB_NAMES_FEATURE_LEVEL
-    );
   }
 
   /** Returns the status of the job's newest copy, or of the job itself if it has none. */
@@ -81,7 +68,7 @@ export class RetriedJobCopyTracker {
   ): Promise<void> {
     const { image, freshness, shares } = this.#deps;
     const valid = all.filter(({ offset, copyOffset }) => offset >= 0 && copyOffset > offset);
-    if (group === '' || valid.length === 0 || !this.areSupported) return;
+    if (group === '' || valid.length === 0) return;
     if (valid.some(({ topic }) => !image().topicsByName.has(topic))) await freshness.untilCurrent();
     const links = valid.flatMap(({ topic, ...link }) => {
       const topicId = image().topicsByName.get(topic)?.id;

@@ -19,8 +19,7 @@ import {
   checkGroupIdentifierLength,
 } from '@relevo/coordination/groups/heartbeat-checks';
 import type { Acknowledgement } from '@relevo/coordination/shares/share-types';
-import { checkShareGroupsSupported } from '@relevo/node/coordinators/share-level';
-import type { ShareGroupSupportDeps } from '@relevo/node/coordinators/share-level';
+import type { ClusterImage } from '@relevo/controller/image';
 import type {
   ShareAcquireOutcome,
   ShareAcquireRefusal,
@@ -92,7 +91,8 @@ export interface ShareFetchOutcome extends ShareAcquireOutcome {
   readonly acknowledged: readonly { at: PartitionAddress; refusal: Refusal | undefined }[];
 }
 
-export interface ShareSessionsDeps extends ShareGroupSupportDeps {
+export interface ShareSessionsDeps {
+  readonly image: () => ClusterImage;
   readonly stateBudgets: StateMemoryBudgets;
   readonly timers: Timers;
   readonly access: AccessControl;
@@ -146,7 +146,6 @@ export class ShareSessions {
   ): Promise<ShareFetchOutcome> {
     const { group, epoch, partitions, forgotten } = request;
     this.#deps.access.check(caller, 'takeJobs', 'group', group);
-    checkShareGroupsSupported(this.#deps, 'SHARE_SESSION_NOT_FOUND');
     const resumed = epoch === INITIAL_SHARE_SESSION_EPOCH ? undefined : this.#resume(request);
     checkPartitions(partitions);
     const acknowledging = partitions.filter(

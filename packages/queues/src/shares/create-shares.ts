@@ -1,6 +1,5 @@
 /** Makes the share partitions and the share coordinators a component of the node. */
 import { brokerId, uuidFromBytes } from '@relevo/base/ids';
-import { SHARE_GROUPS_LEVEL } from '@relevo/controller/cluster/features';
 import { shareSettingsOf } from '@relevo/controller/settings/group-config';
 import type { LowestCommittedOffset } from '@relevo/coordination/groups/group-calls';
 import type { CoordinatorRequestOf } from '@relevo/coordination/shard';
@@ -148,7 +147,6 @@ function createCoordinators(
   >(deps, {
     call: SHARE_COORDINATOR_CALL,
     brokerId: localId,
-    level: SHARE_GROUPS_LEVEL,
     partitions: config['share.coordinator.state.topic.num.partitions'],
     replicationFactor: config[replicationSetting] ?? config['offsets.topic.replication.factor'],
     segmentBytes: config['share.coordinator.state.topic.segment.bytes'],

@@ -3,7 +3,7 @@ import { utf8Encode } from '@relevo/base/bytes';
 import { ApiError } from '@relevo/base/errors';
 import type { AclCallerIdentity } from '@relevo/base/rights';
 import type { ClusterImage } from '@relevo/controller/image';
-import { messageSizeLimitsOf } from '@relevo/controller/cluster/size-limits';
+import { DEAD_LETTER_BYTES_MAX } from '@relevo/controller/cluster/size-limits';
 import {
   DEAD_LETTER_HEADERS,
   DEAD_LETTER_HEADER_PREFIX,
@@ -53,7 +53,7 @@ export class DeadLetterTopicAppender {
       new Promise((resolve, reject) => {
         // A dead letter has more headers than the original record and is not compressed, so a
         // single dead letter may exceed `max.message.bytes`.
-        const { bytes } = messageSizeLimitsOf(image().features).deadLetter;
+        const bytes = DEAD_LETTER_BYTES_MAX;
         const maxBytes = readBatchHeader(request.batch).recordCount === 1 ? bytes : undefined;
         partitions.append(request, request.batch, { ...APPEND, maxBytes }, (outcome) => {
           if (outcome.kind === 'appended') resolve(null);

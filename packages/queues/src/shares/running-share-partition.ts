@@ -41,7 +41,6 @@ import type {
 import { countOffsetsInRanges } from '../rate/permits.ts';
 import { DeadLetterWriter } from './dead-letter-writer.ts';
 import { JobReader } from './job-reader.ts';
-import { supportsJobControl } from './jobs-level.ts';
 import { findTopicOfPartition } from './partition-leaders.ts';
 import { readMonotonicAndWallTime } from './share-deps.ts';
 import type { SharePartitionDeps } from './share-deps.ts';
@@ -228,8 +227,7 @@ export class RunningSharePartition {
   ): LockedRecords | undefined {
     const led = this.#led();
     if (led === undefined || !this.#isOpenToMembers) return undefined;
-    const claimEpoch =
-      canClaim && supportsJobControl(this.#deps.image()) ? led.leaderEpoch : undefined;
+    const claimEpoch = canClaim ? led.leaderEpoch : undefined;
     const grant = this.#core.acquire(
       { ...demand, claimEpoch, highWatermark: led.highWatermark },
       readMonotonicAndWallTime(this.#deps),

@@ -125,9 +125,7 @@ export class ShareAdmin {
     const isDeleted = state === 'deleted';
     const finished = isDeleted ? 'failed' : FINISHED_JOB_STATES.find((one) => one === state);
     if (finished === undefined) {
-      const jobs = await this.#jobs({ ...id, limit, from, state });
-      // An older leader lists jobs in all states.
-      return jobs.filter((job) => job.state === (state ?? job.state));
+      return this.#jobs({ ...id, limit, from, state });
     }
     if (!(await this.#hasState())) return [];
     // The question also makes the leader store which jobs are deleted.

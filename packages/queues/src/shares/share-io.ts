@@ -32,7 +32,7 @@ export interface SharePartitionStartOffset extends PartitionAddress {
   readonly startOffset: number;
 }
 
-/** Narrows a list of jobs. Below `JOB_NAMES_FEATURE_LEVEL`, give only the state of unfinished jobs. */
+/** Narrows a list of jobs. */
 export interface JobListFilter {
   /** Default: all unfinished jobs. */
   readonly state?: ListableJobState | 'deleted' | undefined;
@@ -134,7 +134,7 @@ export interface BrokerShareGroupApi {
     selection?: JobListFilter,
   ): Promise<readonly PeekedJob[]>;
 
-  /** Stores where the copies of failed jobs are. Call it only from `JOB_NAMES_FEATURE_LEVEL` on. */
+  /** Stores where the copies of failed jobs are. */
   link(links: FailedJobCopyLinks): Promise<void>;
 
   /**

@@ -14,7 +14,6 @@ import type { HostedPartition, PartitionAddress, Refusal } from '@relevo/replica
 import { notLeaderRefusal } from '@relevo/replicas/refusals';
 import { PendingAcquire } from './acquisition.ts';
 import type { ShareAcquireSource, PrioritizedAcquireSources } from './acquisition.ts';
-import { supportsJobControl } from './jobs-level.ts';
 import { findTopicOfPartition } from './partition-leaders.ts';
 import {
   JOBS_NOT_RECLAIMED_REFUSAL,
@@ -146,8 +145,7 @@ export class SharePartitionManager {
       return ending.acknowledge(request, done);
     const led = this.#deps.partitions.led(at);
     if (led === undefined) return done(this.#notLeaderRefusal(at));
-    if (request.canClaim === true && supportsJobControl(this.#deps.image()))
-      return done(JOBS_NOT_RECLAIMED_REFUSAL);
+    if (request.canClaim === true) return done(JOBS_NOT_RECLAIMED_REFUSAL);
     const message = `${led.held.name}: the member holds no records here. Locks end when the leader changes or the group is reset; unfinished jobs are delivered again`;
     done(acknowledgements.length === 0 ? undefined : { code: 'INVALID_RECORD_STATE', message });
   }

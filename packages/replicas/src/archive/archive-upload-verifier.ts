@@ -7,10 +7,7 @@ import { archiveUnavailableError } from '@relevo/archive/archive-object-store-cl
 import { firstUploadDamage } from '@relevo/archive/verify-upload';
 import type { VerifiedUploadSpan } from '@relevo/archive/verify-upload';
 import { Semaphore } from '@relevo/base/semaphore';
-import {
-  supportsFolderHistory,
-  supportsObjectStoreUpkeep,
-} from '@relevo/controller/cluster/features';
+import { supportsFolderHistory } from '@relevo/controller/cluster/features';
 import { hasRemoteOnlyRecords } from '@relevo/controller/parts/archive';
 import type { Partition } from '../partition.ts';
 import type { ArchiveUploadDeps } from './archive-parts.ts';
@@ -123,12 +120,10 @@ export class ArchiveUploadVerifier {
   #uploadAgain({ startOffset, endOffset, problem: why }: VerifiedUploadSpan): Promise<void> {
     const uploader = this.#uploader;
     const { partition } = uploader;
-    const { image, logger, uploadLimitOf } = this.#deps;
+    const { logger, uploadLimitOf } = this.#deps;
     return uploader.exclusively(async () => {
       const { pointer, localLogStartOffset, name } = partition;
       if (!hasRemoteOnlyRecords(pointer)) return;
-      if (!supportsObjectStoreUpkeep(image()))
-        throw archiveUnavailableError(`${why}, or upgrade all nodes, which then repair it`);
       const from = Math.max(Math.min(startOffset, pointer.endOffset), localLogStartOffset);
       const upTo = uploadLimitOf(partition);
       if (upTo < pointer.endOffset)

@@ -19,11 +19,6 @@ import { StoreError } from '@relevo/base/object-store';
 import { DiskError } from '@relevo/base/ports';
 import type { Disk, TimerHandle, Timers } from '@relevo/base/ports';
 import { Semaphore } from '@relevo/base/semaphore';
-import {
-  ERASURE_DEADLINE_FEATURE_LEVEL,
-  METADATA_VERSION,
-  finalizedFeatureLevel,
-} from '@relevo/controller/cluster/features';
 import type { ClusterImage } from '@relevo/controller/image';
 import type { LogDirectory } from '@relevo/log/directory/log-directory';
 import { DELETED_SUFFIX } from '@relevo/log/files/file-names';
@@ -121,10 +116,7 @@ export class DeletedRecordEraser implements ReplicaBackgroundWork {
 
   /** The time within which deleted records must be gone from the disk (`erasure.deadline.ms`); -1 if disabled. */
   get deadlineMs(): number {
-    const hasLevel =
-      finalizedFeatureLevel(this.#deps.image().features, METADATA_VERSION) >=
-      ERASURE_DEADLINE_FEATURE_LEVEL;
-    return hasLevel && !this.#closed ? this.#options.deadlineMs : -1;
+    return this.#closed ? -1 : this.#options.deadlineMs;
   }
 
   /** Starts or stops the periodic erasure as needed. Call it at startup and after each metadata change. */

@@ -52,8 +52,6 @@ export interface LogCleanerDeps {
   readonly expiry: ExpiryClock;
   readonly table: LocalReplicaRegistry;
   readonly archive: Pick<BrokerTieredStorageManager, 'readsUpTo' | 'startsInPointer'>;
-  /** Whether compaction may run: all brokers must support the offset gaps that it leaves. */
-  readonly isAllowed: () => boolean;
   /** The time of the partition's leader, if it is known. Infinity if this broker's own time decides. */
   readonly leaderWallMs: (partition: Partition) => number | undefined;
   /** Whether all replicas of the partition are in sync. */
@@ -126,8 +124,7 @@ export class LogCleaner implements ReplicaBackgroundWork {
 
   readonly #scanLogs = (): void => {
     if (this.#closed) return;
-    const { isAllowed, isRecovering } = this.#deps;
-    const next = isRecovering() || !isAllowed() ? undefined : this.#next();
+    const next = this.#deps.isRecovering() ? undefined : this.#next();
     if (next === undefined) this.#schedule(this.#options.intervalMs);
     else void this.#compact(next);
   };

@@ -19,11 +19,6 @@ import type { BrokerId, Uuid } from '@relevo/base/ids';
 import { meetsMinInSyncReplicasAndRacks } from '@relevo/base/in-sync';
 import type { Logger, Timers } from '@relevo/base/ports';
 import { mayHaveForcedNewClusterSince } from '@relevo/controller/activation';
-import {
-  METADATA_VERSION,
-  REPLICA_MOVES_FEATURE_LEVEL,
-  finalizedFeatureLevel,
-} from '@relevo/controller/cluster/features';
 import type {
   ClusterImage,
   PartitionImage,
@@ -84,7 +79,7 @@ export class UnassignedLogRemover {
    * opening any log.
    */
   start(): void {
-    const { directory, image, localId, logger, strays } = this.#deps;
+    const { directory, localId, logger, strays } = this.#deps;
     for (const lost of directory.lost) {
       const known = this.#placementOf(lost);
       const isNew = known !== undefined && isAddingReplicaCatchingUp(known, localId);
@@ -94,19 +89,12 @@ export class UnassignedLogRemover {
       });
       this.forget(lost.name);
     }
-    const canMove =
-      finalizedFeatureLevel(image().features, METADATA_VERSION) >= REPLICA_MOVES_FEATURE_LEVEL;
     const stray: string[] = [];
     for (const found of directory.partitions) {
       const { name, topicId, partition } = found;
       const known = this.#placementOf(found);
       if (strays.isOfDeletedTopic(topicId) || known?.replicas.includes(localId) === true) continue;
-      if (
-        !canMove ||
-        topicId === undefined ||
-        known === undefined ||
-        mayHaveForcedNewClusterSince(known)
-      )
+      if (topicId === undefined || known === undefined || mayHaveForcedNewClusterSince(known))
         stray.push(name);
       else this.#waiting.set(keyOf(topicId, partition), name);
     }

@@ -10,11 +10,6 @@
  */
 import type { BrokerId, Offset } from '@relevo/base/ids';
 import type { InjectableIoPorts, TimerHandle } from '@relevo/base/ports';
-import {
-  METADATA_VERSION,
-  BATCH_REPAIR_FEATURE_LEVEL,
-  finalizedFeatureLevel,
-} from '@relevo/controller/cluster/features';
 import type { ClusterImage } from '@relevo/controller/image';
 import type { LogError } from '@relevo/log/files/log-error';
 import { formatOffsetRangeList } from '@relevo/log/repair/offset-ranges';
@@ -121,10 +116,8 @@ export class LogRepairs {
    */
   #startRepair(partition: Partition, damage: LogError): boolean {
     if (this.#open.has(partition)) return true;
-    const { image, clock, logger } = this.#deps;
-    const isKnown =
-      finalizedFeatureLevel(image().features, METADATA_VERSION) >= BATCH_REPAIR_FEATURE_LEVEL;
-    if (!isKnown || this.#closed || this.#abandoned.has(partition)) return false;
+    const { clock, logger } = this.#deps;
+    if (this.#closed || this.#abandoned.has(partition)) return false;
     logger.warn('a log is damaged: repairing it from other replicas', {
       partition: partition.name,
       reason: damage.message,
@@ -237,7 +230,6 @@ export class LogRepairs {
     const last = log.repair.missing.at(-1);
     const inSync = this.#peers.filter(({ isInSync }) => isInSync);
     if (last === undefined || inSync.length === 0) return undefined;
-    if (inSync.some(({ state }) => state === 'tooOld')) return 'other brokers run an older version';
     // Give up the repair if this replica leads, and the damaged records are at or above the high
     // watermark. The followers cannot copy those records, so replication would be stuck there.
     const blocks = partition.leader !== undefined && last.from >= partition.highWatermark;

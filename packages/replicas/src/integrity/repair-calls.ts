@@ -56,7 +56,7 @@ export class RepairSourceReplica implements RepairPeer {
   readonly #options: RepairSourceReplicaOptions;
   readonly #transport: Transport;
   #channel: RpcChannel | undefined;
-  #state: 'answers' | 'silent' | 'tooOld';
+  #state: 'answers' | 'silent';
 
   constructor(options: RepairSourceReplicaOptions, transport: Transport) {
     this.id = options.id;
@@ -66,11 +66,8 @@ export class RepairSourceReplica implements RepairPeer {
     this.#state = options.address === undefined ? 'silent' : 'answers';
   }
 
-  /**
-   * Whether the replica's broker answers repair reads. `tooOld`: its version does not have that
-   * call.
-   */
-  get state(): 'answers' | 'silent' | 'tooOld' {
+  /** Whether the replica's broker answers repair reads. */
+  get state(): 'answers' | 'silent' {
     return this.#state;
   }
 
@@ -83,7 +80,7 @@ export class RepairSourceReplica implements RepairPeer {
       return await this.#channel.call(methods.readBatches, request, { deadlineMs: DEADLINE_MS });
     } catch (error) {
       if (!(error instanceof RpcError)) throw error;
-      this.#state = error.status === 'UNIMPLEMENTED' ? 'tooOld' : 'silent';
+      this.#state = 'silent';
       return undefined;
     }
   }

@@ -84,10 +84,7 @@ export class PartitionQueries {
       mayLackRecords: replica.mayLackRecords,
       isMirrored: held.isMirrored,
       shortage: held.leader?.shortage,
-      batchBytesMax: topicBatchSizeLimitOf(
-        this.#deps.image().features,
-        held.log.config.maxMessageBytes,
-      ).bytes,
+      batchBytesMax: topicBatchSizeLimitOf(held.log.config.maxMessageBytes).bytes,
     };
   }
 

@@ -90,7 +90,7 @@ const adminRoutes = ({
   }),
   createRpcRoute(methods.peekJobs, async (request, context) => ({
     jobs: (await queues.peek(grpcCaller(context), request)).map(statusMessage),
-    canSelect: queues.copies.areSupported,
+    canSelect: true,
   })),
   createRpcRoute(methods.retryJob, async (request, context) => {
     const caller = grpcCaller(context);

@@ -1,20 +1,15 @@
 /**
  * Keeps responses within the client's maximum gRPC message size. A larger response would break the
- * stream, and SDKs that do not report their limit would retry forever.
+ * stream, and the client might retry forever.
  */
 import { ERROR_CODE_TABLE } from '@relevo/base/errors';
-import { LEGACY_BATCH_BYTES_MAX, LEGACY_RPC_MESSAGE_BYTES_MAX } from '@relevo/base/limits';
+import { CLIENT_MESSAGE_BYTES_DEFAULT } from '@relevo/base/limits';
 import { readBatchHeader } from '@relevo/record/batch-header';
-import { FetchResponseCodec, Isolation } from '@relevo/rpc/gen/client/fetch';
+import { FetchResponseCodec } from '@relevo/rpc/gen/client/fetch';
 import type { FetchRequest, FetchResponse, FetchedPartition } from '@relevo/rpc/gen/client/fetch';
 import { FETCH_BYTES_MAX } from '@relevo/services/core/fetch-request-handler';
 import { receiveLimitAdvice } from '@relevo/services/core/request-limits';
 
-/**
- * The largest gRPC message that the first release of the SDK accepts. That release does not report
- * its limit, but can be recognized because its fetches have no isolation level.
- */
-const FIRST_SDK_BYTES_MAX = LEGACY_BATCH_BYTES_MAX + 64 * 1024;
 /**
  * Encoding overhead of the `batches` field: its protobuf tag and length, and the growth of the
  * enclosing partition's length prefix.
@@ -27,9 +22,7 @@ export function replaceBatchesAboveReceiveLimit(
   request: FetchRequest,
   response: FetchResponse,
 ): FetchResponse {
-  const isFirstSdk = request.isolation === Isolation.ISOLATION_UNSPECIFIED;
-  const bytesMax =
-    request.receiveBytesMax || (isFirstSdk ? FIRST_SDK_BYTES_MAX : LEGACY_RPC_MESSAGE_BYTES_MAX);
+  const bytesMax = request.receiveBytesMax || CLIENT_MESSAGE_BYTES_DEFAULT;
   // A response exceeds the fetch's byte limits only if it holds a single, oversized batch.
   const askedBytes = Math.min(request.maxBytes || FETCH_BYTES_MAX, FETCH_BYTES_MAX);
   const large = response.partitions.find(

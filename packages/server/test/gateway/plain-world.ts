@@ -4,7 +4,6 @@ import { NO_BROKER } from '@relevo/base/ids';
 import { RpcError } from '@relevo/base/ports';
 import { TOPIC_DEFAULTS } from '@relevo/controller/settings/topic-config';
 import { InterBrokerCalls } from '@relevo/node/peers/inter-broker-calls';
-import { legacyLeaderCalls } from '@relevo/node/peers/legacy-leader-calls';
 import { AccessControl, INTERNAL_CALLER } from '@relevo/services/core/access';
 import { createFetchMemoryBudget } from '@relevo/services/core/fetch-budget';
 import type { ProducedRecordReceipt, SendRequest } from '@relevo/services/relay/records';
@@ -15,6 +14,7 @@ import { simulatedCodecs } from '@relevo/simulation/simulated-codecs';
 import { SimulatedMetrics } from '@relevo/simulation/simulated-metrics';
 import { PartitionWorld } from '../partitions/partition-world.ts';
 import type { TestClient } from '../partitions/partition-world.ts';
+import { clientLeaderCalls } from './client-leaders.ts';
 
 export const plainDeps = (
   world: PartitionWorld,
@@ -24,7 +24,7 @@ export const plainDeps = (
   access: new AccessControl(),
   fetchBudget: createFetchMemoryBudget(2 ** 30, { ...ports, metrics: new SimulatedMetrics() }),
   codecs: simulatedCodecs,
-  leaders: legacyLeaderCalls(
+  leaders: clientLeaderCalls(
     new InterBrokerCalls(NO_BROKER, { ...ports, image: () => world.image }),
   ),
   image: () => world.image,

@@ -13,11 +13,6 @@ import type {
   CreateTopicAnswer,
   ElectPreferredAnswer,
 } from '@relevo/controller/commands';
-import {
-  MANUAL_ASSIGNMENT_FEATURE_LEVEL,
-  METADATA_VERSION,
-  finalizedFeatureLevel,
-} from '@relevo/controller/cluster/features';
 import { isBrokerEligibleToLead } from '@relevo/controller/image';
 import type { ClusterImage, LiveTopic } from '@relevo/controller/image';
 import { unpromotedMirrorTopic } from '@relevo/controller/parts/mirrors';
@@ -36,10 +31,6 @@ import { checkTopicNameLength, checkTopicName } from '@relevo/controller/topics/
 import { checkTopicDeletionEnabled } from '@relevo/node/config/deletion-switch';
 import type { LiveNodeSettings } from '@relevo/node/config/live-node-settings';
 import type { NodeConfig } from '@relevo/node/config/node-config';
-import {
-  checkAddingVotersSupported,
-  supportsQuorumObservers,
-} from '@relevo/node/controller/voter-changes';
 import type { ControllerAdminClient, TopicToCreate } from '@relevo/node/lifecycle/admin-client';
 import { addressOnListener } from '@relevo/node/metadata/broker-address';
 import {
@@ -270,7 +261,6 @@ export class ClusterAdminService {
     const assignment = checkedAssignment(wanted.assignment);
     if (validateOnly) await this.#deps.untilCurrent();
     const image = this.#deps.image();
-    if (assignment.length > 0) checkMayChoose(image);
     const what = { topic: name, partitions, assignment };
     if (validateOnly) {
       const command = { kind: 'createPartitions', ...what, seed: 0 } as const;
@@ -454,10 +444,6 @@ export class ClusterAdminService {
   /** Promotes a node from observer to voter in the controller quorum. */
   async addVoter(caller: Caller, voter: QuorumVoterIdentity): Promise<void> {
     this.#checkVoterChange(caller, voter);
-    // If `metadata.version` seems too low for adding voters, refresh the metadata: it may be stale.
-    if (!supportsQuorumObservers(this.#deps.image())) await this.#deps.untilCurrent();
-    // Check `metadata.version` before forwarding, because an older controller lacks this RPC.
-    checkAddingVotersSupported(this.#deps.image());
     await this.#deps.access.audited(
       caller,
       'addVoter',
@@ -591,19 +577,6 @@ function lackOfBrokers(image: ClusterImage, wanted: number, refusal: ApiError): 
   if (wanted < 1 || wanted > Math.min(registered.length, REPLICATION_FACTOR_MAX)) return refusal;
   const advice = `${registered.length} are registered, so if one is restarting, try again when it is back`;
   return new BrokersDownError(refusal.code, `${refusal.message}; ${advice}`);
-}
-
-/**
- * Throws if `metadata.version` is too low for CreatePartitions with an explicit replica assignment,
- * which an older controller would silently ignore.
- */
-function checkMayChoose({ features }: ClusterImage): void {
-  if (finalizedFeatureLevel(features, METADATA_VERSION) >= MANUAL_ASSIGNMENT_FEATURE_LEVEL) return;
-  throw new ApiError(
-    'UNSUPPORTED_VERSION',
-    `choosing the replicas of new partitions needs ${METADATA_VERSION} ${MANUAL_ASSIGNMENT_FEATURE_LEVEL}: it is possible when ` +
-      'all nodes run a version that supports it; leave out the assignment',
-  );
 }
 
 /** Validates the size and the broker ids of a replica assignment that a client has sent. */

@@ -3,15 +3,8 @@
  * safely stop. Any node authorizes these calls, and forwards them to the active controller.
  */
 import { ApiError } from '@relevo/base/errors';
-import { requireBrokerDegradationSupport } from '@relevo/controller/brokers/degradation';
-import {
-  METADATA_VERSION,
-  VOTER_VACANCY_FEATURE_LEVEL,
-  finalizedFeatureLevel,
-} from '@relevo/controller/cluster/features';
 import type { ControllerAdminClient } from '@relevo/node/lifecycle/admin-client';
 import type { Caller } from './caller.ts';
-import { requireReassignmentSupport } from './reassignment-service.ts';
 import type { ReassignmentServiceDeps } from './reassignment-service.ts';
 
 type Call = 'rebalance' | 'decommissionBroker' | 'planDecommission' | 'degradeBroker' | 'canStop';
@@ -28,7 +21,6 @@ export class BalancingService {
   async rebalance(caller: Caller, request: RequestOf<'rebalance'>): AnswerOf<'rebalance'> {
     const changes = request.execute || request.cancel;
     this.#deps.access.check(caller, changes ? 'alterCluster' : 'describeCluster', 'cluster');
-    await requireReassignmentSupport(this.#deps);
     const plan = this.#deps.controller.for(caller).rebalance(request);
     return changes ? this.#deps.access.audited(caller, 'rebalance', request, plan) : plan;
   }
@@ -39,7 +31,6 @@ export class BalancingService {
   ): AnswerOf<'decommissionBroker'> {
     this.#deps.access.check(caller, 'alterCluster', 'cluster');
     checkId(request.brokerId);
-    await requireReassignmentSupport(this.#deps);
     return this.#deps.access.audited(
       caller,
       'decommissionBroker',
@@ -52,25 +43,18 @@ export class BalancingService {
     caller: Caller,
     request: RequestOf<'planDecommission'>,
   ): AnswerOf<'planDecommission'> {
-    const { access, freshness, image, controller } = this.#deps;
+    const { access, freshness, controller } = this.#deps;
     access.check(caller, 'alterCluster', 'cluster');
     checkId(request.brokerId);
     await freshness.untilCurrent();
-    if (finalizedFeatureLevel(image().features, METADATA_VERSION) < VOTER_VACANCY_FEATURE_LEVEL) {
-      throw new ApiError(
-        'UNSUPPORTED_VERSION',
-        `a dry run of a decommission needs ${METADATA_VERSION} ${VOTER_VACANCY_FEATURE_LEVEL}: upgrade all nodes first`,
-      );
-    }
     return controller.planDecommission(request);
   }
 
   async degrade(caller: Caller, request: RequestOf<'degradeBroker'>): AnswerOf<'degradeBroker'> {
-    const { access, freshness, image, controller } = this.#deps;
+    const { access, freshness, controller } = this.#deps;
     access.check(caller, 'alterCluster', 'cluster');
     checkId(request.brokerId);
     await freshness.untilCurrent();
-    requireBrokerDegradationSupport(image());
     const done = controller.for(caller).degradeBroker(request);
     return access.audited(caller, 'degradeBroker', request, done);
   }
@@ -78,7 +62,6 @@ export class BalancingService {
   async canStop(caller: Caller, request: RequestOf<'canStop'>): AnswerOf<'canStop'> {
     this.#deps.access.check(caller, 'describeCluster', 'cluster');
     checkId(request.brokerId);
-    await requireReassignmentSupport(this.#deps);
     return this.#deps.controller.canStop(request);
   }
 }

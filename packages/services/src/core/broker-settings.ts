@@ -2,10 +2,8 @@
 import { ApiError } from '@relevo/base/errors';
 import { brokerId } from '@relevo/base/ids';
 import type { BrokerId } from '@relevo/base/ids';
-import { checkBrokerSettingsSupported } from '@relevo/controller/settings/broker-setting-commands';
 import type { ClusterImage } from '@relevo/controller/image';
 import { ALL_BROKERS } from '@relevo/controller/parts/broker-settings';
-import { checkSecurityFeatureLevel } from '@relevo/controller/cluster/security-commands';
 import type { LiveNodeSettings } from '@relevo/node/config/live-node-settings';
 import { checkRelevoSettingRules, checkSettingName } from '@relevo/node/config/setting-checks';
 import { describeSettings } from '@relevo/node/config/setting-descriptions';
@@ -81,7 +79,6 @@ export class BrokerSettingsService {
     access.check(caller, 'alterSettings', 'cluster');
     const owner = ownerOf(broker);
     await freshness.untilCurrent();
-    checkBrokerSettingsSupported(image());
     const stored = [...(image().brokerSettings.get(owner) ?? [])];
     const present = stored.map(([name, value]) => ({ name, value, isDefault: false }));
     const { set, unset } = typeof wanted === 'function' ? wanted(present) : wanted;
@@ -89,7 +86,6 @@ export class BrokerSettingsService {
     if (caller.protocol !== 'kafka') checkRelevoSettingRules(set, image());
     if (set.has('acl.mode') || unset.includes('acl.mode')) {
       access.check(caller, 'alterRights', 'cluster');
-      checkSecurityFeatureLevel(image());
     }
     const change = { brokerId: owner, set, unset, validateOnly };
     const changedAt = await access.audited(

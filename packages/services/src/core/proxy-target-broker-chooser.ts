@@ -7,8 +7,6 @@ import { NO_BROKER } from '@relevo/base/ids';
 import type { BrokerId } from '@relevo/base/ids';
 import type { ClusterImage } from '@relevo/controller/image';
 import { partitionImage } from '@relevo/controller/metadata/partition-image';
-import { messageSizeLimitsOf } from '@relevo/controller/cluster/size-limits';
-import type { SizeLimitWithAdvice } from '@relevo/controller/cluster/size-limits';
 import type { GroupCoordinatorAccess } from '@relevo/node/coordinators/group-host';
 import type { AccessControl } from './access.ts';
 import type { Caller } from './caller.ts';
@@ -38,11 +36,6 @@ export class ProxyTargetBrokerChooser {
   constructor(localId: BrokerId, deps: ProxyTargetBrokerChooserDeps) {
     this.localId = localId;
     this.#deps = deps;
-  }
-
-  /** The cluster-wide size limit of a batch: no broker accepts a larger one. */
-  get batchLimit(): SizeLimitWithAdvice {
-    return messageSizeLimitsOf(this.#deps.image().features).batch;
   }
 
   /**

@@ -3,13 +3,7 @@
  * broker accepts the calls, and forwards changes to the active controller.
  */
 import type { ReassignmentOutcome } from '@relevo/controller/commands';
-import {
-  METADATA_VERSION,
-  REPLICA_MOVES_FEATURE_LEVEL,
-  finalizedFeatureLevel,
-} from '@relevo/controller/cluster/features';
 import type { ClusterImage } from '@relevo/controller/image';
-import { checkReassignmentsSupported } from '@relevo/controller/moves/move-commands';
 import { addingReplicasOf, removingReplicasOf } from '@relevo/controller/moves/moves';
 import { checkTopicNameLength } from '@relevo/controller/topics/topic-names';
 import type { ControllerAdminClient } from '@relevo/node/lifecycle/admin-client';
@@ -63,7 +57,6 @@ export class ReassignmentService {
     const count = partitions.reduce((sum, { replicas }) => sum + replicas.length, 0);
     checkRequestEntryCount('replicas', count, REPLICAS_MAX);
     for (const { topic } of partitions) checkTopicNameLength(topic);
-    await requireReassignmentSupport(this.#deps);
     return this.#deps.access.audited(
       caller,
       'alterMoves',
@@ -78,7 +71,6 @@ export class ReassignmentService {
   ): ReturnType<ControllerAdminClient['setReplicationFactor']> {
     this.#deps.access.check(caller, 'alterCluster', 'cluster');
     checkTopicNameLength(wanted.topic);
-    await requireReassignmentSupport(this.#deps);
     return this.#deps.access.audited(
       caller,
       'setReplicationFactor',
@@ -98,7 +90,6 @@ export class ReassignmentService {
     this.#deps.access.check(caller, 'describeCluster', 'cluster');
     const names = distinctRequestEntries('topics', topics);
     for (const name of names) checkTopicNameLength(name);
-    await requireReassignmentSupport(this.#deps);
     return this.#deps.controller.listMoves(names);
   }
 
@@ -125,17 +116,4 @@ export class ReassignmentService {
     }
     return found;
   }
-}
-
-/**
- * Rejects unless the cluster's feature level supports partition reassignments, because an older
- * controller does not know the calls for them.
- */
-export async function requireReassignmentSupport({
-  image,
-  freshness,
-}: ReassignmentServiceDeps): Promise<void> {
-  if (finalizedFeatureLevel(image().features, METADATA_VERSION) < REPLICA_MOVES_FEATURE_LEVEL)
-    await freshness.untilCurrent();
-  checkReassignmentsSupported(image());
 }

@@ -1,6 +1,5 @@
 /** Builds the service for sends with an idempotency key, and the coordinators that store the keys. */
 import { brokerId } from '@relevo/base/ids';
-import { HTTP_API_FEATURE_LEVEL } from '@relevo/controller/cluster/features';
 import { IdempotencyKeyShard } from '@relevo/coordination/idempotency/key-shard';
 import type { IdempotencyKeyCalls } from '@relevo/coordination/idempotency/key-shard';
 import { JobNameShard } from '@relevo/coordination/idempotency/name-shard';
@@ -61,7 +60,6 @@ function keyCoordinators(
   return new InternalTopicCoordinatorRouter<IdempotencyKeyCalls, StoredJobNames>(deps, {
     call: IDEMPOTENCY_KEY_COORDINATOR_CALL,
     brokerId: brokerId(config['node.id']),
-    level: HTTP_API_FEATURE_LEVEL,
     partitions: 3,
     replicationFactor: config[replicationSetting],
     segmentBytes: config['transaction.state.log.segment.bytes'],

@@ -18,7 +18,6 @@ import type {
   LeaderOffsetLookUps,
   PartitionLeaderCalls,
 } from '@relevo/node/peers/leaders';
-import { legacyLeaderCalls } from '@relevo/node/peers/legacy-leader-calls';
 import { defineKeyedSendAppendRun } from '@relevo/node/peers/keyed-send-calls';
 import { RELAY_PRODUCER_RULES } from '@relevo/replicas/partition-io';
 import { INTERNAL_CALLER } from '../core/access.ts';
@@ -66,7 +65,6 @@ export function createProduceConsumeProxy(deps: CreateProduceConsumeProxyDeps): 
  */
 function defineLeaders(deps: CreateProduceConsumeProxyDeps): PartitionLeaderCalls {
   const { brokerCalls, produces, fetches, offsets } = deps;
-  const old = legacyLeaderCalls(brokerCalls);
   const append = appender(deps);
   const fetch = (request: ProxyFetchRequest): Promise<readonly ProxyFetchResult[]> =>
     new Promise((done, fail) => {
@@ -120,10 +118,9 @@ function defineLeaders(deps: CreateProduceConsumeProxyDeps): PartitionLeaderCall
     append: brokerCalls.define(LEADER_RELAY_APPEND_CALL, append, {
       lane: 'produce',
       attach: (stream) => produces.attachBroker(stream),
-      older: old.append,
     }),
-    fetch: brokerCalls.define(LEADER_RELAY_FETCH_CALL, fetch, { lane: 'fetch', older: old.fetch }),
-    offsets: brokerCalls.define(LEADER_RELAY_OFFSETS_CALL, lookUp, { older: old.offsets }),
+    fetch: brokerCalls.define(LEADER_RELAY_FETCH_CALL, fetch, { lane: 'fetch' }),
+    offsets: brokerCalls.define(LEADER_RELAY_OFFSETS_CALL, lookUp),
   };
 }
 

@@ -6,11 +6,6 @@
 import { ApiError } from '@relevo/base/errors';
 import { NO_BROKER } from '@relevo/base/ids';
 import type { BrokerId } from '@relevo/base/ids';
-import {
-  JOB_NAMES_FEATURE_LEVEL,
-  METADATA_VERSION,
-  finalizedFeatureLevel,
-} from '@relevo/controller/cluster/features';
 import type { ClusterImage } from '@relevo/controller/image';
 import type { IdempotencyKeyCalls } from '@relevo/coordination/idempotency/key-shard';
 import type { InternalTopicCoordinatorRouter } from '@relevo/node/coordinators/internal-topic-coordinator-router';
@@ -58,12 +53,10 @@ export class IdempotentSendPlanWriter {
 
   /** Works like `swap` of `IdempotencyKeyCalls`, and retries through a failover. */
   swap(swap: PlanSwap): Promise<string> {
-    const { image, keys } = this.#deps;
+    const { keys } = this.#deps;
     const broker = keys.topic?.partitions[keys.partitionOf(swap.key) ?? 0]?.leader ?? NO_BROKER;
-    const isKnown =
-      finalizedFeatureLevel(image().features, METADATA_VERSION) >= JOB_NAMES_FEATURE_LEVEL;
     const length = Math.max(swap.value.length, swap.expected?.length ?? 0);
-    if (broker === NO_BROKER || !isKnown || length > PLAN_LENGTH_MAX) return this.#swapAlone(swap);
+    if (broker === NO_BROKER || length > PLAN_LENGTH_MAX) return this.#swapAlone(swap);
     const gatherer = this.#batchers.get(broker) ?? this.#newBatcher(broker);
     return new Promise((resolve) => gatherer.add({ swap, resolve }));
   }

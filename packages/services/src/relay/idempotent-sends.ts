@@ -20,11 +20,6 @@ import { producerEpoch, producerId } from '@relevo/base/ids';
 import type { Uuid } from '@relevo/base/ids';
 import type { InjectableIoPorts } from '@relevo/base/ports';
 import { PRODUCER_EPOCH_MAX } from '@relevo/client-core/partition-producer';
-import {
-  METADATA_VERSION,
-  SCHEMA_REGISTRY_FEATURE_LEVEL,
-  finalizedFeatureLevel,
-} from '@relevo/controller/cluster/features';
 import type { ClusterImage, LiveTopic } from '@relevo/controller/image';
 import { userRecreationEpoch } from '@relevo/controller/parts/deleted-users';
 import { topicTimelineOf } from '@relevo/controller/metadata/topic-image';
@@ -303,13 +298,7 @@ export class IdempotentSends {
   }
 
   async #storedPlan(store: SendPlanStore, digest: string): Promise<IdempotentSendPlan | undefined> {
-    // This lookup finds the schemas that an earlier attempt has used. Skip it if the cluster's
-    // `metadata.version` predates schemas, because the coordinator may not support the lookup then.
-    if (
-      finalizedFeatureLevel(this.#deps.image().features, METADATA_VERSION) <
-      SCHEMA_REGISTRY_FEATURE_LEVEL
-    )
-      return undefined;
+    // This lookup finds the schemas that an earlier attempt has used.
     const stored = await store.get();
     if (stored === '') return undefined;
     const plan = JSON.parse(stored) as IdempotentSendPlan;

@@ -8,11 +8,6 @@ import { ApiError } from '@relevo/base/errors';
 import { producerEpoch, producerId } from '@relevo/base/ids';
 import type { Uuid } from '@relevo/base/ids';
 import type { BatchProducerFields } from '@relevo/client-core/partition-producer';
-import {
-  JOB_NAMES_FEATURE_LEVEL,
-  METADATA_VERSION,
-  finalizedFeatureLevel,
-} from '@relevo/controller/cluster/features';
 import type { LiveTopic } from '@relevo/controller/image';
 import { topicBatchSizeLimitOf } from '@relevo/controller/cluster/size-limits';
 import type { SizeLimitWithAdvice } from '@relevo/controller/cluster/size-limits';
@@ -213,10 +208,8 @@ export class ProxyProducer {
     endMs: number,
     chain?: OrderedBatchChain,
   ): Promise<RunAnswer> | undefined {
-    const { appendRun, image, timers } = this.#deps;
-    const isKnown =
-      finalizedFeatureLevel(image().features, METADATA_VERSION) >= JOB_NAMES_FEATURE_LEVEL;
-    if (appendRun === undefined || !isKnown || chain?.isBroken === true) return undefined;
+    const { appendRun, timers } = this.#deps;
+    if (appendRun === undefined || chain?.isBroken === true) return undefined;
     const { partition } = batch;
     const lane = this.#lane(topic, partition);
     try {
@@ -288,7 +281,7 @@ export class ProxyProducer {
 
   limitOf(topic: LiveTopic): SizeLimitWithAdvice {
     const { maxMessageBytes } = topicSettings(topic.config, this.#deps.topicDefaults);
-    return topicBatchSizeLimitOf(this.#deps.image().features, maxMessageBytes);
+    return topicBatchSizeLimitOf(maxMessageBytes);
   }
 
   #portions(topic: LiveTopic, records: readonly RecordToProduce[]): BatchPortion[] {

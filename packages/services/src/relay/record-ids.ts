@@ -9,11 +9,6 @@
 import { defined } from '@relevo/base/assert';
 import { utf8Decode } from '@relevo/base/bytes';
 import { ApiError, ERROR_CODE_TABLE } from '@relevo/base/errors';
-import {
-  JOB_CONTROL_FEATURE_LEVEL,
-  METADATA_VERSION,
-  finalizedFeatureLevel,
-} from '@relevo/controller/cluster/features';
 import { DELIVER_AT_HEADER } from '@relevo/domain/queue-headers';
 import { RECORD_ID_LENGTH_MAX, SEND_ONCE_RECORDS_MAX } from '@relevo/domain/record-ids';
 import type { RecordHeader } from '@relevo/node/peers/calls/records';
@@ -63,17 +58,13 @@ export interface SendDeduplicatedDeps extends Pick<
  * that may pass: the caller then repeats the whole call.
  */
 export async function sendDeduplicated(
-  { access, image, relay, random, keyedSends }: SendDeduplicatedDeps,
+  { access, relay, random, keyedSends }: SendDeduplicatedDeps,
   caller: Caller,
   { records, ...request }: DeduplicatedSend,
 ): Promise<Outcome[]> {
   access.check(caller, 'produce', 'topic', request.topic);
   checkRecordIds(records);
   const topic = await relay.producer.topic(request.topic, records);
-  if (finalizedFeatureLevel(image().features, METADATA_VERSION) < JOB_CONTROL_FEATURE_LEVEL) {
-    const message = `record ids need ${METADATA_VERSION} ${JOB_CONTROL_FEATURE_LEVEL}: upgrade all nodes, and remove metadata.version.max if it is set`;
-    throw new ApiError('UNSUPPORTED_VERSION', message);
-  }
   const layout = relay.producer.layoutOf(topic);
   const sends = records.map((record) => {
     const sendId = record.sendId || Math.floor(random.float() * Number.MAX_SAFE_INTEGER);

@@ -6,7 +6,6 @@
 import { Buffer } from 'node:buffer';
 import { ApiError, errorMessageOf } from '@relevo/base/errors';
 import type { Counter, InjectableIoPorts, TimerHandle } from '@relevo/base/ports';
-import { checkSecurityFeatureLevel } from '@relevo/controller/cluster/security-commands';
 import { AUDIT_TOPIC } from '@relevo/domain/audit-event';
 import type { AuditEvent } from '@relevo/domain/audit-event';
 import { InternalTopics } from '@relevo/node/coordinators/internal-topics';
@@ -122,8 +121,7 @@ export class AuditWriter {
 
   /** Appends one batch of waiting events to the audit topic, and returns their number. */
   async #sendBatch(): Promise<number> {
-    const { image, clock, crc32c } = this.#deps;
-    checkSecurityFeatureLevel(image());
+    const { clock, crc32c } = this.#deps;
     await this.#topics.ensure({
       name: AUDIT_TOPIC,
       partitions: 1,

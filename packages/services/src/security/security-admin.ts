@@ -7,11 +7,6 @@ import {
   SCRAM_MECHANISMS,
   scramHashNameOf,
 } from '@relevo/base/scram';
-import {
-  METADATA_VERSION,
-  USER_OWNERSHIP_FEATURE_LEVEL,
-  finalizedFeatureLevel,
-} from '@relevo/controller/cluster/features';
 import { shareSettingsOf } from '@relevo/controller/settings/group-config';
 import type { ClusterImage } from '@relevo/controller/image';
 import type { UnbrandedFields } from '@relevo/controller/parts/part';
@@ -109,7 +104,6 @@ export class SecurityAdmin {
     for (const part of parts)
       access.check(caller, part === 'quotas' ? 'alterQuotas' : 'alterRights', 'cluster');
     await freshness.untilCurrent();
-    checkSecurityFeatureLevel(image());
     const records = decide(image());
     checkSecurityFeatureLevel(image(), records);
     // The controller decides a race. During an upgrade, it may not know `createOnly` yet.
@@ -203,11 +197,6 @@ export class SecurityAdmin {
       ),
       ...[...acls.values()].filter(({ principal, deny }) => !deny && principals.has(principal)),
     ].map(securityRemovalRecordOf);
-    if (
-      finalizedFeatureLevel(this.#deps.image().features, METADATA_VERSION) <
-      USER_OWNERSHIP_FEATURE_LEVEL
-    )
-      return removals;
     const deletions = users.map((user) => ({ kind: 'userDeletion', user, epoch: 0 }) as const);
     return [...removals, ...deletions.filter((one) => validateMetadataRecord(one) === undefined)];
   }

@@ -55,7 +55,6 @@ export const EXPIRY_DRILLS: Readonly<Record<string, DrillScript>> = {
   },
   'gap-runs-out': { ...withSettings({ [PAUSE]: '20000' }), run: runsOut },
   'gap-erasure': { ...withSettings({ 'erasure.deadline.ms': '400000' }), run: runsOut },
-  'gap-older-level': { ...withSettings({ 'metadata.version.max': '20' }), run: olderLevel },
 };
 
 /** Moves all wall clocks, also the client's. */
@@ -232,18 +231,5 @@ async function runsOut(drill: FailureDrillFixture): Promise<void> {
   await jump(drill, YEAR_MS);
   await drill.world.sleep(WATCH_MS);
   checkKept(drill);
-  await untilLeft(drill, 0);
-}
-
-/** The metadata cannot hold the last run, so each node remembers it. */
-async function olderLevel(drill: FailureDrillFixture): Promise<void> {
-  await fill(drill);
-  await jump(drill, YEAR_MS);
-  checkKept(drill);
-  assertInSimulation(
-    drill.cluster.image.lastRun === undefined,
-    'older nodes could not read this record',
-  );
-  await endPause(drill);
   await untilLeft(drill, 0);
 }

@@ -2,7 +2,8 @@
 import { errorMessageOf } from '@relevo/base/errors';
 import {
   METADATA_VERSION,
-  TRANSACTIONS_LEVEL,
+  KEPT_WORK_LEVEL,
+  OLDEST_RUNNING_LEVEL,
   finalizedFeatureLevel,
 } from '@relevo/controller/cluster/features';
 import { StartError } from '@relevo/node/start-error';
@@ -29,7 +30,9 @@ import type { SwarmPlan } from './swarm-plan.ts';
 const RESTART_MS = 300;
 /** After this many failed starts on damaged files, the simulated operator gives the node an empty disk. */
 const STARTS_MAX = 3;
-const OLD_FEATURES = new Map([[METADATA_VERSION, { min: 0, max: TRANSACTIONS_LEVEL - 1 }]]);
+const OLD_FEATURES = new Map([
+  [METADATA_VERSION, { min: OLDEST_RUNNING_LEVEL, max: OLDEST_RUNNING_LEVEL }],
+]);
 /** Settings for a cluster that starts on recorded data directories, whose old records must not expire. */
 const RECORDED_SETTINGS = {
   'cluster.id': 'test-cluster',
@@ -170,9 +173,9 @@ export class SwarmCluster extends InvariantCheckedCluster {
     }
   }
 
-  /** Waits until the cluster is healthy, and its metadata version allows transactions if all nodes support them. */
+  /** Waits until the cluster is healthy, and has the metadata version that all nodes support. */
   untilFeatures(): Promise<void> {
-    const wanted = TRANSACTIONS_LEVEL - (this.outdated.size > 0 ? 1 : 0);
+    const wanted = this.outdated.size > 0 ? OLDEST_RUNNING_LEVEL : KEPT_WORK_LEVEL;
     return this.until(() =>
       finalizedFeatureLevel(this.image.features, METADATA_VERSION) < wanted
         ? [`${METADATA_VERSION} is below ${wanted}`]

@@ -10,11 +10,6 @@ import { RpcError } from '@relevo/base/ports';
 import type { InjectableIoPorts } from '@relevo/base/ports';
 import { RelevoError } from '@relevo/client';
 import type { Producer } from '@relevo/client';
-import {
-  METADATA_VERSION,
-  TOPIC_UNDELETE_FEATURE_LEVEL,
-  finalizedFeatureLevel,
-} from '@relevo/controller/cluster/features';
 import { partitionImage } from '@relevo/controller/metadata/partition-image';
 import { TRANSACTIONS_TOPIC } from '@relevo/domain/transactions-topic';
 import { BatchBuilder, NO_HEADERS } from '@relevo/record/batch-builder';
@@ -88,13 +83,9 @@ export class TopicRestoreWorkload {
   }
 
   async step(): Promise<void> {
-    const { world, cluster } = this.#rig;
+    const { world } = this.#rig;
     const prng = this.#prng;
     await world.sleep(prng.between(1, 40));
-    if (
-      finalizedFeatureLevel(cluster.image.features, METADATA_VERSION) < TOPIC_UNDELETE_FEATURE_LEVEL
-    )
-      return;
     const name = prng.pick(NAMES);
     const live = this.#live(name);
     const hidden = [...this.#topics].filter(({ isHidden }) => isHidden);

@@ -273,21 +273,6 @@ test('a restored cluster outlives the loss of each copy of its pin', () =>
     expect(await world.within('the read', 9000, fresh.read('t'))).toEqual(numbers(0, 50));
   }));
 
-test('while an earlier version may run, the store gets nothing that it would misread', () =>
-  staged({ 'metadata.version.max': '15' }, async (stage) => {
-    const { backups, store } = stage;
-    await stage.admin.createTopic({ topic: 'lonely', assignment: [[2]] });
-    await stage.create('t', {});
-    await stage.write('t', 0, 5, () => ({ key: 'private' }));
-    await backups.create();
-    await stage.admin.deleteTopic('t', { purge: true });
-    await backups.eraseTopic('t');
-    expect(holding(stage, 'private')).toEqual([]);
-    await stage.cluster.stop(2);
-    await expect(backups.create({ allowPartial: true })).rejects.toThrow('has no leader');
-    expect([...store.keys('/redacted/'), ...store.keys('/heartbeats/')]).toEqual([]);
-  }));
-
 test('nothing leaves the disks while an empty store stands in for the real one', () =>
   staged({}, async (stage) => {
     const { objects } = stage.store;

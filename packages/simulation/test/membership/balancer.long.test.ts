@@ -172,18 +172,10 @@ test('nothing is rebuilt while many brokers are away, nor at once when one of th
   });
 });
 
-test('an upgraded cluster only suggests; an executed rebalance goes on under the next controller', async () => {
-  const settings = { 'metadata.version.max': '7' };
+test('a balancer that only suggests moves nothing; an executed rebalance goes on under the next controller', async () => {
+  const settings = { 'balancer.mode': 'suggest', 'balancer.moves.per.broker': '1' };
   await staged({ brokers: 4, first: 3, settings }, async (stage) => {
     const { cluster, world } = stage;
-    await expect(stage.rebalance(0)).rejects.toMatchObject({ code: 'UNSUPPORTED_VERSION' });
-    stage.settings = { 'balancer.moves.per.broker': '1' };
-    for (const id of [0, 1, 2]) {
-      await cluster.stop(id);
-      cluster.reconfigure(id);
-      await cluster.start([id]);
-    }
-    cluster.reconfigure(3);
     await cluster.start([3]);
     await world.until(
       'it suggests',

@@ -87,12 +87,3 @@ test('the replication factor goes up and, with force, below min.insync.replicas'
       expect((await relevo.admin.describeTopic('t')).partitions[0].replicas).toEqual([0]);
     },
   ));
-
-test('before all nodes are upgraded, nothing moves and the error says why', () =>
-  withCluster(
-    () => ({ ...SIMULATED_KAFKA_LISTENER_SETTINGS, 'metadata.version.max': '7' }),
-    async ({ relevo, alter, list }) => {
-      expect([await alter([2, 1]), await list()]).toEqual([35, []]);
-      await expect(relevo.admin.moves.list()).rejects.toThrow('needs metadata.version 8');
-    },
-  ));

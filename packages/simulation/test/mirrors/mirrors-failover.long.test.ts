@@ -8,7 +8,7 @@ import { numbers } from '../stages/archive-stage.ts';
 import { copyUntil, mirrored, MirrorStage } from '../stages/mirrors-stage.ts';
 
 const THREE = { sourceBrokers: 3, targetBrokers: 3 };
-const WITHOUT_MOMENTS = { source: { 'metadata.version.max': '16' } };
+const WITHOUT_MOMENTS = { hasMoments: false };
 
 const call = Reflect.get(KafkaMirrorSource.prototype, 'call');
 const isThaw = (api, request) =>

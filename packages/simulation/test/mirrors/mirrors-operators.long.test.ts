@@ -360,25 +360,6 @@ test('a standby site with a broker down takes over, also the transactions', () =
     { targetBrokers: 3 },
   ));
 
-test('a mirror from before timelines has a way back after the upgrade', () => {
-  const old = { 'metadata.version.max': '15' };
-  return mirrored(
-    async (stage) => {
-      await fill(stage.source);
-      await stage.create();
-      await stage.untilCopied('a');
-      for (const site of [stage.target, stage.source]) {
-        delete site.settings['metadata.version.max'];
-        await reconfigure(site);
-      }
-      await stage.untilMoment();
-      await failOver(stage);
-      await expectSwitch(await stage.rejoin());
-    },
-    { source: old, target: old },
-  );
-});
-
 test('expired records are no reason to copy a partition whole', () =>
   mirrored(async (stage) => {
     const { source, world } = stage;

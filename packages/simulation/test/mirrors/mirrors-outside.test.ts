@@ -40,9 +40,9 @@ test.each(['before the mirror', 'while it is cut off'])(
 );
 
 test.each([
-  ['with', {}],
-  ['without', { 'metadata.version.max': '16' }],
-])('a group keeps its place in a topic that a source %s moments has replaced', (_, settings) =>
+  ['with', true],
+  ['without', false],
+])('a group keeps its place in a topic that a source %s moments has replaced', (_, hasMoments) =>
   mirrored(
     async (stage) => {
       const { source, target, mirrors } = stage;
@@ -68,7 +68,7 @@ test.each([
       expect(await target.read('orders')).toEqual(numbers(0, 15));
       expect((await target.admin.describeGroup('g')).partitions).toMatchObject([{ offset: 8 }]);
     },
-    { source: settings },
+    { hasMoments },
   ),
 );
 

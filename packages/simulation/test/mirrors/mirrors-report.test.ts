@@ -102,16 +102,6 @@ test('a source with Fetch 11 and Metadata 7 is copied, and the report says what 
     expect(await mirrors.verify('old')).toMatchObject([{ difference: '' }, { difference: '' }]);
   }));
 
-test('such a source waits until all nodes can read it', () =>
-  mirrored(
-    async (stage) => {
-      offerOldVersions();
-      await stage.source.create('t', {});
-      await expect(stage.create()).rejects.toThrow('metadata.version 17');
-    },
-    { target: { 'metadata.version.max': '16' } },
-  ));
-
 test('a misspelt exclusion and a paused topic are named, and verify misses their records', () =>
   mirrored(async (stage) => {
     const { source, mirrors } = stage;

@@ -263,7 +263,7 @@ test('a queue of an older source keeps its start offset, and the plan says so', 
       await MOVES.promotion(stage);
       expect(await work(target)).toEqual([5, 6]);
     },
-    { source: { 'metadata.version.max': '16' } },
+    { hasMoments: false },
   ));
 
 eachMove('MQTT sessions, shares and retained messages survive a %s, and the way back', (_, move) =>
@@ -529,7 +529,7 @@ eachMove('permanent offsets that an older source does not mark outlast a %s', (_
         Object.fromEntries(Object.keys(PERMANENT).map((group) => [group, 1])),
       );
     },
-    { source: { 'metadata.version.max': '15' }, target: BRIEF_OFFSETS },
+    { hasMoments: false, target: BRIEF_OFFSETS },
   ),
 );
 

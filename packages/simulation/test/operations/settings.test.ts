@@ -227,14 +227,6 @@ test('the settings of a removed broker go with it', () =>
     expect(await shown('log.level', 2)).toBe('info default');
   }));
 
-test('during an upgrade, settings are shown but not changed', () =>
-  staged({ settings: () => ({ 'metadata.version.max': '7' }) }, async ({ admin, shown }) => {
-    await expect(admin.alterBrokerSettings({ set: { 'log.level': 'warn' } })).rejects.toMatchObject(
-      refusal('UNSUPPORTED_VERSION', 'upgrade all nodes first'),
-    );
-    expect(await shown('log.level')).toBe('info default');
-  }));
-
 test('min.insync.racks of the cluster stops the writes while a broker lacks its rack', () => {
   const racks = ['a', 'a', 'b'];
   const settings = (id: number): Record<string, string> =>

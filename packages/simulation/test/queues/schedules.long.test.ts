@@ -201,11 +201,10 @@ const MASKED = ['clusterAction cluster kafka-cluster'];
 const STATE = ['__consumer_offsets', '__transaction_state', '__share_group_state'];
 
 test.each([
-  ['now tick here', MASKED, {}, ['t']],
-  ['carry over only if', STATE.map((name) => `read topic ${name}`), {}, []],
-  ['do not carry over: declare', [], {}, []],
-  ['do not carry over, because', MASKED, { 'metadata.version.max': '19' }, []],
-])('a failover says that schedules %s', (note, rights, settings, topics) =>
+  ['now tick here', MASKED, ['t']],
+  ['carry over only if', STATE.map((name) => `read topic ${name}`), []],
+  ['do not carry over: declare', [], []],
+])('a failover says that schedules %s', (note, rights, topics) =>
   mirrored(
     async (stage) => {
       const { source, target, mirrors } = stage;
@@ -234,12 +233,6 @@ test.each([
       expect(JSON.stringify(await mirrors.failover('old'))).toContain(`schedules ${note}`);
       expect((await target.admin.schedules.list()).map(({ topic }) => topic)).toEqual(topics);
     },
-    { source: GUARDED, target: settings },
+    { source: GUARDED },
   ),
 );
-
-test('schedules are refused below their metadata.version', () =>
-  staged({ ...NO_STORE, 'metadata.version.max': '19' }, async (site) => {
-    await site.create('t', {});
-    await expect(declare(site, 't')).rejects.toThrow('metadata.version 20');
-  }));

@@ -72,15 +72,6 @@ test('they wait if the recorded ends are damaged', () =>
     expect(await outcomeWith(drill, 0, 2)).toBe('waits');
   }));
 
-test('they wait during an upgrade', () =>
-  drilled(
-    async (drill) => {
-      await stop(drill, 0, 1, 2);
-      expect(await outcomeWith(drill, 0, 2)).toBe('waits');
-    },
-    { 'metadata.version.max': '7' },
-  ));
-
 test('a clean stop does not vouch for a log that was short before', () =>
   drilled(async (drill) => {
     await stop(drill, 0);

@@ -111,12 +111,6 @@ test('a restored cluster has the schemas, and gives no later id of the old one a
     await expect(used.backups.restoreCluster('latest')).rejects.toThrow('has schemas');
   }));
 
-test('nothing of it is stored while nodes may be too old', () =>
-  staged({ 'metadata.version.max': '13' }, async (stage) => {
-    await expect(stage.admin.schemas.register(FLAG)).rejects.toThrow('metadata.version 14');
-    await expect(stage.create('t', REFUSE)).rejects.toThrow('metadata.version 14');
-  }));
-
 test('a broker without a vote gets a snapshot that has several pieces', () => {
   const world = new SimulationWorld({ seed: 1, limitMs: 300_000 });
   return world.run(async () => {

@@ -1,5 +1,8 @@
 /** Two simulated clusters, and a mirror named "old" from the first to the second. */
-import { expect } from 'vitest';
+import { ERROR_CODE_TABLE } from '@relevo/base/errors';
+import { MirrorSourceKafkaExtensionApi } from '@relevo/kafka-protocol/mirror-source-api';
+import { KafkaMirrorSource } from '@relevo/mirrors/source/kafka-source';
+import { expect, onTestFinished, vi } from 'vitest';
 import { SimulatedObjectStore } from '@relevo/simulation/simulated-store';
 import { SimulationWorld } from '@relevo/simulation/world';
 import { Stage } from './archive-stage.ts';
@@ -188,10 +191,28 @@ export function startCluster(
   ).start();
 }
 
+/** Makes the source look like Kafka, or like Relevo before 0.3, which mark no moments. */
+function hideSourceExtension() {
+  const call = Reflect.get(KafkaMirrorSource.prototype, 'call');
+  const spy = vi.spyOn(KafkaMirrorSource.prototype, 'call').mockImplementation(function (...args) {
+    if (args[1] !== MirrorSourceKafkaExtensionApi) return call.apply(this, args);
+    return Promise.resolve({ errorCode: ERROR_CODE_TABLE.UNSUPPORTED_VERSION.number });
+  });
+  onTestFinished(() => spy.mockRestore());
+}
+
 export function mirrored(
   run: (stage: MirrorStage) => Promise<void>,
-  { seed = 1, sourceBrokers = 1, targetBrokers = 1, source = {}, target = {} } = {},
+  {
+    seed = 1,
+    sourceBrokers = 1,
+    targetBrokers = 1,
+    source = {},
+    target = {},
+    hasMoments = true,
+  } = {},
 ) {
+  if (!hasMoments) hideSourceExtension();
   const world = new SimulationWorld({ seed, limitMs: 600_000 });
   return world.run(async () => {
     const clusters = await Promise.all([

@@ -349,13 +349,6 @@ test.each([
   }),
 );
 
-test('an older metadata.version is named', () =>
-  staged({ ...ON, 'metadata.version.max': '15' }, async ({ backups }) => {
-    expect((await backups.status()).problems.join()).toContain(
-      'erasure: it needs metadata.version 16',
-    );
-  }));
-
 test.each(['without', 'with'])(
   'quiet replicas keep the deadline, in a cluster %s queues',
   (queues) =>

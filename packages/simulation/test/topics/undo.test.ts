@@ -288,33 +288,6 @@ test('a decommission moves hidden topics, and names one that it cannot move', ()
     expect(await first('a')).toBe('a');
   }));
 
-test('an upgraded cluster erases deleted topics until it has level 13 and a period', () => {
-  let max = '12';
-  return staged(
-    { settings: () => ({ 'metadata.version.max': max }) },
-    async ({ world, cluster, admin, fill, kept }) => {
-      const deleteOne = (): Promise<string[]> =>
-        fill('a')
-          .then(() => admin.deleteTopic('a'))
-          .then(kept);
-      await admin.alterBrokerSettings({ set: { [PERIOD]: '1h' } });
-      expect(await deleteOne()).toEqual([]);
-      await admin.alterBrokerSettings({ unset: [PERIOD] });
-      max = '13';
-      for (const id of cluster.ids) {
-        await cluster.stop(id);
-        cluster.reconfigure(id);
-        await cluster.start([id]);
-      }
-      while ((await admin.describeCluster()).features[0].level < 13) await world.sleep(100);
-      expect(await deleteOne()).toEqual([]);
-      await expect(admin.restoreTopic('a')).rejects.toThrow(PERIOD);
-      await admin.alterBrokerSettings({ set: { [PERIOD]: '1h' } });
-      expect(await deleteOne()).toEqual(['a']);
-    },
-  );
-});
-
 test('delete.topic.enable=false refuses deletions and purges', () =>
   staged(
     { settings: () => ({ 'delete.topic.enable': 'false' }) },

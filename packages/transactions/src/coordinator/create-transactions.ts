@@ -1,7 +1,6 @@
 import { brokerId } from '@relevo/base/ids';
 import type { Uuid } from '@relevo/base/ids';
 import { rateLimitedLogger } from '@relevo/base/rate-limited-logger';
-import { TRANSACTIONS_LEVEL } from '@relevo/controller/cluster/features';
 import type { ClusterImage } from '@relevo/controller/image';
 import { topicLabelOf } from '@relevo/controller/metadata/topic-image';
 import type {
@@ -86,7 +85,6 @@ function createCoordinators(
     {
       call: TRANSACTION_COORDINATOR_CALL,
       brokerId: brokerId(config['node.id']),
-      level: TRANSACTIONS_LEVEL,
       partitions: config['transaction.state.log.num.partitions'],
       replicationFactor: config['transaction.state.log.replication.factor'],
       segmentBytes: config['transaction.state.log.segment.bytes'],

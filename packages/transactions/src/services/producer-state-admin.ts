@@ -10,11 +10,6 @@ import { ApiError } from '@relevo/base/errors';
 import { NO_BROKER, partitionName } from '@relevo/base/ids';
 import type { BrokerId } from '@relevo/base/ids';
 import type { Clock, Logger } from '@relevo/base/ports';
-import {
-  METADATA_VERSION,
-  TRANSACTIONS_LEVEL,
-  finalizedFeatureLevel,
-} from '@relevo/controller/cluster/features';
 import type { ClusterImage, LiveTopic } from '@relevo/controller/image';
 import { whyNoLeader } from '@relevo/controller/leaders/no-leader';
 import type { TransactionDescription } from '@relevo/coordination/transactions/transaction-calls';
@@ -85,7 +80,7 @@ export class ProducerStateAdmin {
     partitions: readonly number[],
   ): Promise<readonly PartitionProducerState[]> {
     this.#deps.access.check(caller, 'describeProducers', 'topic', topic);
-    await this.#untilReady();
+    await this.#deps.freshness.untilCurrent();
     const numbers =
       partitions.length > 0
         ? distinctRequestEntries('partitions', partitions)
@@ -113,7 +108,7 @@ export class ProducerStateAdmin {
     const { access, image } = this.#deps;
     if (filter.topic !== undefined)
       access.check(caller, 'describeProducers', 'topic', filter.topic);
-    await this.#untilReady();
+    await this.#deps.freshness.untilCurrent();
     const topics =
       filter.topic === undefined ? [...image().topicsById.values()] : [this.#topic(filter.topic)];
     const leaders = new Set(
@@ -144,7 +139,7 @@ export class ProducerStateAdmin {
    */
   async abortHanging(caller: Caller, named: HangingTransaction): Promise<PartitionProducerState> {
     this.#deps.access.check(caller, 'alterCluster', 'cluster');
-    await this.#untilReady();
+    await this.#deps.freshness.untilCurrent();
     return this.#deps.access.audited(
       caller,
       'abortTransaction',
@@ -246,14 +241,6 @@ export class ProducerStateAdmin {
   }
 
   // -------------------------------------------------------------------------------------- metadata
-
-  async #untilReady(): Promise<void> {
-    await this.#deps.freshness.untilCurrent();
-    if (finalizedFeatureLevel(this.#deps.image().features, METADATA_VERSION) >= TRANSACTIONS_LEVEL)
-      return;
-    const message = `this call needs metadata.version ${TRANSACTIONS_LEVEL}: it works as soon as all nodes run a version that supports it`;
-    throw new ApiError('UNSUPPORTED_VERSION', message);
-  }
 
   #topic(name: string): LiveTopic {
     const topic = this.#deps.image().topicsByName.get(name);

@@ -1,7 +1,6 @@
 /** The calls of transactional producers, for any client protocol. */
 import { ApiError, errorMessageOf } from '@relevo/base/errors';
 import type { ErrorCode } from '@relevo/base/errors';
-import { isRedriveId } from '@relevo/client-core/work/redrive-id';
 import type { ClusterImage } from '@relevo/controller/image';
 import type {
   TransactionalOffsetCommit,
@@ -26,7 +25,6 @@ import type { Caller } from '@relevo/services/core/caller';
 import type { ProducerIdAllocator } from '@relevo/services/core/producer-id-allocator';
 import { checkRequestEntryCount } from '@relevo/services/core/request-limits';
 import type { TransactionCoordinatorRouter } from '../coordinator/transaction-coordinators.ts';
-import { checkRedriveCommit } from './redrive-guard.ts';
 
 const TIMEOUT_DEFAULT_MS = 60_000;
 
@@ -180,9 +178,7 @@ export class TransactionService {
     access.check(caller, 'commitOffsets', 'transactionalId', transaction.transactionalId);
     access.check(caller, 'commitOffsets', 'group', request.group);
     const rights = new CallerTopicRights(access, caller, 'commitOffsets');
-    return commitAuthorizedOffsets(request, rights, async (allowed) => {
-      const isRedrive = request.group === transaction.transactionalId && isRedriveId(request.group);
-      const commit = isRedrive ? await checkRedriveCommit(groups, allowed) : allowed;
+    return commitAuthorizedOffsets(request, rights, async (commit) => {
       const guard = groups.guard(request.group, request.producer);
       try {
         await this.addOrVerify({ ...transaction, ...request.producer, at: guard.at });

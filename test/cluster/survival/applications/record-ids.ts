@@ -1,8 +1,4 @@
 import { Relevo, type Receipt } from '@relevo/client';
-import {
-  JOB_CONTROL_FEATURE_LEVEL,
-  JOB_NAMES_FEATURE_LEVEL,
-} from '@relevo/controller/cluster/features';
 import { expect } from 'vitest';
 import type { Application } from '../application.ts';
 import type { Site } from '../site.ts';
@@ -10,30 +6,23 @@ import type { Site } from '../site.ts';
 const textOf = (id: unknown, { partition, offset, timestamp }: Omit<Receipt, 'syncedOn'>) =>
   `${String(id)} at ${partition}@${offset} of ${timestamp}`;
 
-export const recordIds = () => repeatingProducer('payments', 'id', JOB_CONTROL_FEATURE_LEVEL);
-export const jobNames = () => repeatingProducer('reminders', 'jobId', JOB_NAMES_FEATURE_LEVEL);
+export const recordIds = () => repeatingProducer('payments', 'id');
+export const jobNames = () => repeatingProducer('reminders', 'jobId');
 
 /** A producer that sends all its inputs again with each new one, and relies on their ids or names. */
-function repeatingProducer(topic: string, field: 'id' | 'jobId', level: number): Application {
+function repeatingProducer(topic: string, field: 'id' | 'jobId'): Application {
   const inputs: number[] = [];
   /** The records that each cluster has acknowledged as new. */
   const firsts = new Map<Site['cluster'], string[]>();
-  let isRefused = false;
   let hasForgotten = false;
 
   async function sendAll(site: Site, relevo: Relevo) {
-    const { features } = await site.admin.describeCluster();
     const before = await recordsOf(site, topic);
     const receipts = await relevo
       .producer()
       .send(
         inputs.map((id) => ({ topic, [field]: id, key: `${id}`, value: JSON.stringify({ id }) })),
-      )
-      .catch((error) => {
-        if (features[0].level >= level || error.code !== 'UNSUPPORTED_VERSION') throw error;
-        return [];
-      });
-    isRefused = receipts.length === 0;
+      );
     const after = await recordsOf(site, topic);
     const own = firsts.get(site.cluster) ?? [];
     firsts.set(site.cluster, own);
@@ -73,7 +62,7 @@ function repeatingProducer(topic: string, field: 'id' | 'jobId', level: number):
     },
     run: (_site, stopped) => stopped,
     output: async (site) => [...new Set(await site.ids(topic))],
-    expected: ({ written }) => (isRefused ? [] : written),
+    expected: ({ written }) => written,
     hasForgotten: () => hasForgotten,
   };
 }

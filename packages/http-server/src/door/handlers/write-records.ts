@@ -1,7 +1,6 @@
 import { assert } from '@relevo/base/assert';
 import { utf8Encode } from '@relevo/base/bytes';
 import { ApiError } from '@relevo/base/errors';
-import { SCHEMA_REGISTRY_FEATURE_LEVEL } from '@relevo/controller/cluster/features';
 import type { ValidatedHttpRouteInput, HttpRouteOutput } from '@relevo/http-api/api';
 import { IDEMPOTENCY_KEY_LENGTH_MAX } from '@relevo/http-api/limits';
 import type { NamedJobSendResult } from '@relevo/queues/names/named-job-writer';
@@ -36,18 +35,13 @@ export async function handleWriteRecordsRequest(
   input: ValidatedHttpRouteInput<'writeRecords'>,
   { caller, headers, body, reservation }: HttpRequestContext,
 ): Promise<HttpRouteOutput<'writeRecords'>> {
-  const { topics, relay, keyedSends, recordCodec, schemas, timers, clock } = deps;
+  const { relay, keyedSends, recordCodec, schemas, timers, clock } = deps;
   const { topic, jobId, replaceIn = '' } = input;
   const choices = [input.keySchemaId, input.valueSchemaId, input.keyMessage, input.valueMessage];
   // Only a given choice is added, so that brokers of every release find a repeat's options equal.
   if (input.schemaIdIn !== undefined) choices.push(input.schemaIdIn);
   if (!input.encode && choices.some((choice) => choice !== undefined))
     throw invalidRequestError('a schema or message is chosen only for encoding: add ?encode=true');
-  if (input.encode && topics.metadataVersion < SCHEMA_REGISTRY_FEATURE_LEVEL)
-    throw new ApiError(
-      'UNSUPPORTED_VERSION',
-      `schemas need metadata.version ${SCHEMA_REGISTRY_FEATURE_LEVEL}: finish the upgrade`,
-    );
   const warnings: string[] = [];
   const kept = copiedHttpHeaders(headers, input.keepHeaders, warnings);
   const { format, records } = await readBody(input, { headers, body }, timers, warnings);

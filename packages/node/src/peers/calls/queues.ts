@@ -110,12 +110,12 @@ export interface PeekedJob extends JobStatus {
 export interface ShareGroupJobQuery extends SharePartitionId {
   readonly offset?: number;
   readonly limit?: number;
-  /** With `limit`: the lowest offset to list, and the only state. Leaders ignore both below `JOB_NAMES_FEATURE_LEVEL`. */
+  /** With `limit`: the lowest offset to list, and the only state. */
   readonly from?: number | undefined;
   readonly state?: string | undefined;
-  /** Whether to cancel the job at `offset` first. Set it only from `JOB_CONTROL_FEATURE_LEVEL` on. */
+  /** Whether to cancel the job at `offset` first. */
   readonly cancels?: boolean;
-  /** Several jobs, in place of `offset`. Set it only from `JOB_NAMES_FEATURE_LEVEL` on. */
+  /** Several jobs, in place of `offset`. */
   readonly offsets?: readonly number[];
 }
 

@@ -115,9 +115,3 @@ export const SEARCH_CALL: BrokerCallDefinition<LeaderSearchRequest, SearchResult
     decodeError: optional(string),
   }),
 };
-
-/** The search call under its earlier name, which only brokers of version 0.1.0 use. */
-export const LEGACY_SEARCH_CALL: BrokerCallDefinition<LeaderSearchRequest, SearchResult> = {
-  ...SEARCH_CALL,
-  name: 'search',
-};

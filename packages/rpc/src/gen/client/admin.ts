@@ -3627,7 +3627,7 @@ export interface AdminService {
     'unary'
   >;
   /**
-   * Changes settings of running nodes: all of the request, or none. Needs metadata.version 8. Fails with INVALID_CONFIG for
+   * Changes settings of running nodes: all of the request, or none. Fails with INVALID_CONFIG for
    * an unknown setting or an invalid value, and with INVALID_REQUEST for a setting that needs a restart.
    */
   readonly alterBrokerSettings: Method<
@@ -3659,12 +3659,12 @@ export interface AdminService {
   readonly unregisterBroker: Method<UnregisterBrokerRequest, UnregisterBrokerResponse, 'unary'>;
   /**
    * Gives a vote to an observer: a running node with the role controller. Fails with DUPLICATE_VOTER, with INVALID_REQUEST
-   * if the node is not an observer, and with REQUEST_TIMED_OUT if it does not catch up. Needs metadata.version 8.
+   * if the node is not an observer, and with REQUEST_TIMED_OUT if it does not catch up.
    */
   readonly addVoter: Method<AddVoterRequest, AddVoterResponse, 'unary'>;
   /**
    * Takes the vote from a controller, until AddVoter gives it back. Fails with VOTER_NOT_FOUND, and with INVALID_REQUEST if
-   * no majority would be left. Below metadata.version 8, the controller must be stopped first.
+   * no majority would be left.
    */
   readonly removeVoter: Method<RemoveVoterRequest, RemoveVoterResponse, 'unary'>;
 }

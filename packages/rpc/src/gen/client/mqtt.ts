@@ -748,8 +748,7 @@ export interface MqttAdminService {
     'unary'
   >;
   /**
-   * Ends the session as if it had expired, and closes its connection. Fails with RESOURCE_NOT_FOUND. Needs
-   * metadata.version 12.
+   * Ends the session as if it had expired, and closes its connection. Fails with RESOURCE_NOT_FOUND.
    */
   readonly deleteMqttSession: Method<DeleteMqttSessionRequest, DeleteMqttSessionResponse, 'unary'>;
 }

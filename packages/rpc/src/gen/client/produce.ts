@@ -940,7 +940,7 @@ export interface RecordWithId {
   readonly sendId: number;
   /**
    * In place of id: the job's name in the topic, 1 to 255 characters. While the name is taken, nothing is written,
-   * whatever the record's content. See docs/programming/job-names.md. Needs metadata.version 22.
+   * whatever the record's content. See docs/programming/job-names.md.
    */
   readonly jobId: string;
   /**
@@ -1498,7 +1498,7 @@ export interface ProduceService {
    * Writes records that have ids, through any broker, with acks -1. A record whose id this user has sent to the topic
    * within http.idempotency.retention.ms (default: one hour) is not written again, and gets the first receipt. So a
    * call can be repeated after any failure. Records with the same key are written in order. The call also succeeds if
-   * some records are refused: check each outcome. It needs metadata.version 20.
+   * some records are refused: check each outcome.
    */
   readonly sendOnce: Method<SendOnceRequest, SendOnceResponse, 'unary'>;
   /** Returns a unique id for an idempotent producer, and its first epoch. Any broker answers. */

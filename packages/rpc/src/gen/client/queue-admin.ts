@@ -888,7 +888,7 @@ function readPeekJobsRequest(decoder: Decoder, end: number): PeekJobsRequest {
 
 export interface PeekJobsResponse {
   readonly jobs: readonly QueueJobStatus[];
-  /** False below metadata.version 22, where brokers may ignore `state` and `from_offset`. */
+  /** Always true. Brokers before 0.5 ignore `state` and `from_offset`. */
   readonly canSelect: boolean;
 }
 
@@ -952,7 +952,7 @@ export interface GetJobRequest {
   /**
    * The job's name in the topic, in place of partition and offset. Set offset to -1 then, which older brokers refuse.
    * CancelJob also takes both, and then leaves alone a newer job that has the name.
-   * NOT_FOUND (RESOURCE_NOT_FOUND): no job has the name. Needs metadata.version 22.
+   * NOT_FOUND (RESOURCE_NOT_FOUND): no job has the name.
    */
   readonly jobId: string | undefined;
 }
@@ -1059,7 +1059,7 @@ export interface QueueJobStatus {
   readonly isDeleted: boolean;
   /** For a finished job whose outcome is stored; ms since 1970. */
   readonly finishedAtMs: number | undefined;
-  /** Set by GetJob, from metadata.version 22 on. */
+  /** Set by GetJob. */
   readonly partition: number | undefined;
 }
 
@@ -1773,17 +1773,16 @@ export interface QueueAdminService {
    */
   readonly getJob: Method<GetJobRequest, QueueJobStatus, 'unary'>;
   /**
-   * A waiting or delayed job never runs; the worker of a running one is told to stop. Needs metadata.version 20.
+   * A waiting or delayed job never runs; the worker of a running one is told to stop.
    * NOT_FOUND (RESOURCE_NOT_FOUND): no queue of that name reads the topic.
    */
   readonly cancelJob: Method<GetJobRequest, CancelJobResponse, 'unary'>;
   /**
-   * The jobs that were rejected or ran out of attempts, newest first, and then the deleted ones. Needs metadata.version 20.
+   * The jobs that were rejected or ran out of attempts, newest first, and then the deleted ones.
    */
   readonly listFailedJobs: Method<ListFailedJobsRequest, ListFailedJobsResponse, 'unary'>;
   /**
-   * Writes a failed job to its partition again. A job gets only one copy, so repeat the call after an error. Needs
-   * metadata.version 22.
+   * Writes a failed job to its partition again. A job gets only one copy, so repeat the call after an error.
    */
   readonly retryJob: Method<GetJobRequest, RetryJobResponse, 'unary'>;
   /**

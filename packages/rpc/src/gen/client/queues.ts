@@ -558,9 +558,7 @@ function readGiveBackJob(decoder: Decoder, end: number): GiveBackJob {
   return {};
 }
 
-/**
- * The job cannot run yet. It comes again after the delay, and the attempt does not count. Needs metadata.version 20.
- */
+/** The job cannot run yet. It comes again after the delay, and the attempt does not count. */
 export interface PostponeJob {
   /** Up to 30 days. */
   readonly delayMs: number;
@@ -2022,7 +2020,7 @@ export interface LeaderWorkResponse {
   readonly warning: string;
   /** How often the group delivers a job at most. */
   readonly attemptsMax: number;
-  /** The cluster has metadata.version 20, so jobs can be claimed and postponed. */
+  /** Always true: jobs can be claimed and postponed. */
   readonly takesClaims: boolean;
   readonly claims: readonly ClaimAnswer[];
   /** Jobs to stop. They keep their locks, and are listed again until they are acknowledged. */

@@ -543,9 +543,7 @@ function readRemoveScheduleResponse(decoder: Decoder, end: number): RemoveSchedu
 
 /** Any broker serves these calls, and each can be repeated. */
 export interface SchedulesService {
-  /**
-   * Creates the schedule, or replaces the one with this topic and name. Needs metadata.version 20.
-   */
+  /** Creates the schedule, or replaces the one with this topic and name. */
   readonly declareSchedule: Method<DeclareScheduleRequest, DeclareScheduleResponse, 'unary'>;
   /** Lists the caller's own schedules, and those of topics that the caller may delete. */
   readonly listSchedules: Method<ListSchedulesRequest, ListSchedulesResponse, 'unary'>;

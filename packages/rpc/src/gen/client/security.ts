@@ -1334,7 +1334,7 @@ export const LoginService: LoginService = {
   },
 };
 
-/** Any node serves these calls. They need metadata.version 9. */
+/** Any node serves these calls. */
 export interface SecurityService {
   readonly describeSecurity: Method<DescribeSecurityRequest, DescribeSecurityResponse, 'unary'>;
   /**

@@ -672,7 +672,7 @@ export interface AlterGroupConfigRequest {
   readonly unset: readonly string[];
   /** `set` leaves the values that the group already has. */
   readonly onlyIfUnset: boolean;
-  /** Who sets the dead-letter topic in `set`. It is stored from metadata.version 12 on. */
+  /** Who sets the dead-letter topic in `set`. */
   readonly owner: Actor | undefined;
 }
 
@@ -887,7 +887,6 @@ export type SchemaChangeChange =
   | { readonly case: 'addition'; readonly value: VersionAddition }
   | { readonly case: 'deletion'; readonly value: VersionDeletion }
   | { readonly case: 'settings'; readonly value: SubjectSettingsChange }
-  /** Needs metadata.version 15. */
   | { readonly case: 'copy'; readonly value: SubjectCopy }
   | { readonly case: undefined };
 
@@ -2161,34 +2160,27 @@ function readCheckpointProposal(decoder: Decoder, end: number): CheckpointPropos
 }
 
 export interface ControllerAdminService {
-  /**
-   * Carries out one of the other calls, unless a later change has overtaken it. Needs metadata.version 12.
-   */
+  /** Carries out one of the other calls, unless a later change has overtaken it. */
   readonly changeInOrder: Method<OrderedChange, OrderedChangeResponse, 'unary'>;
-  /**
-   * Carries out several such changes at once. Each has its own outcome. Needs metadata.version 18.
-   */
+  /** Carries out several such changes at once. Each has its own outcome. */
   readonly changeManyInOrder: Method<OrderedChanges, OrderedChangeOutcomes, 'unary'>;
   readonly createTopic: Method<NamedTopicCreation, CreateTopicResponse, 'unary'>;
   readonly deleteTopic: Method<DeleteTopicRequest, DeleteTopicResponse, 'unary'>;
-  /** These two need metadata.version 13. */
   readonly restoreTopic: Method<HiddenTopicChange, GetCommittedIndexResponse, 'unary'>;
   readonly purgeTopic: Method<HiddenTopicChange, GetCommittedIndexResponse, 'unary'>;
   readonly createPartitions: Method<CreatePartitionsRequest, CreatePartitionsResponse, 'unary'>;
   readonly alterTopicConfig: Method<AlterTopicConfigRequest, AlterTopicConfigResponse, 'unary'>;
-  /** Needs metadata.version 5. */
   readonly alterGroupConfig: Method<AlterGroupConfigRequest, AlterGroupConfigResponse, 'unary'>;
-  /** Needs metadata.version 8. Answers with an index that includes the change. */
+  /** Answers with an index that includes the change. */
   readonly alterBrokerSettings: Method<
     AlterBrokerSettingsRequest,
     GetCommittedIndexResponse,
     'unary'
   >;
-  /** Needs metadata.version 9. Succeeds when all brokers that are not fenced have the change. */
+  /** Succeeds when all brokers that are not fenced have the change. */
   readonly alterSecurity: Method<SecurityChange, GetCommittedIndexResponse, 'unary'>;
-  /** Needs metadata.version 14. */
   readonly alterSchemas: Method<SchemaChange, SchemaChangeAnswer, 'unary'>;
-  /** These two need metadata.version 15, and answer with an index that includes the change. */
+  /** These two answer with an index that includes the change. */
   readonly alterMirror: Method<MirrorChange, GetCommittedIndexResponse, 'unary'>;
   readonly commitCheckpoints: Method<CheckpointProposals, GetCommittedIndexResponse, 'unary'>;
   readonly describeCluster: Method<DescribeClusterRequest, DescribeClusterResponse, 'unary'>;
@@ -2198,20 +2190,16 @@ export interface ControllerAdminService {
     'unary'
   >;
   readonly unregisterBroker: Method<UnregisterBrokerRequest, UnregisterBrokerResponse, 'unary'>;
-  /** Needs metadata.version 8. */
   readonly addVoter: Method<AddVoterRequest, AddVoterResponse, 'unary'>;
   readonly removeVoter: Method<RemoveVoterRequest, RemoveVoterResponse, 'unary'>;
-  /** These three need metadata.version 8. */
   readonly alterMoves: Method<AlterMovesRequest, AlterMovesResponse, 'unary'>;
   readonly setReplicationFactor: Method<SetReplicationFactorRequest, MovePlan, 'unary'>;
   readonly listMoves: Method<ListMovesRequest, ListMovesResponse, 'unary'>;
-  /** The clients' service Balancer. Needs metadata.version 8. */
+  /** The clients' service Balancer. */
   readonly rebalance: Method<RebalanceRequest, MovePlan, 'unary'>;
   readonly decommissionBroker: Method<DecommissionBrokerRequest, MovePlan, 'unary'>;
   readonly canStop: Method<CanStopRequest, CanStopResponse, 'unary'>;
-  /** Needs metadata.version 12. */
   readonly planDecommission: Method<PlanDecommissionRequest, MovePlan, 'unary'>;
-  /** Needs metadata.version 19. */
   readonly degradeBroker: Method<DegradeBrokerRequest, DegradeBrokerResponse, 'unary'>;
   /** For a broker that is to say what does not exist: it may not have heard of it yet. */
   readonly getCommittedIndex: Method<GetCommittedIndexRequest, GetCommittedIndexResponse, 'unary'>;

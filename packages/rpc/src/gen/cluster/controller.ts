@@ -691,9 +691,7 @@ export interface PartitionProposal {
   readonly leaderEpoch: number;
   readonly partitionEpoch: number;
   readonly isr: readonly IsrMember[];
-  /**
-   * A member that a move removes may not know of this leader yet. Counts from metadata.version 12 on.
-   */
+  /** A member that a move removes may not know of this leader yet. */
   readonly keepsMove: boolean;
 }
 
@@ -1373,7 +1371,7 @@ export interface MetadataLogPart {
   /** Absent if they have not changed since they were last sent on this stream. */
   readonly members: QuorumMembers | undefined;
   /**
-   * The first records of a snapshot that follows, if it has too many schemas for one message (metadata.version 14).
+   * The first records of a snapshot that follows, if it has too many schemas for one message .
    */
   readonly snapshotRecords: readonly MetadataRecord[];
 }

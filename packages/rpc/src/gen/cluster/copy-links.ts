@@ -190,7 +190,6 @@ function readStoreLinksResponse(decoder: Decoder, end: number): StoreLinksRespon
 }
 
 export interface CopyLinksService {
-  /** Needs metadata.version 22. */
   readonly storeLinks: Method<StoreLinksRequest, StoreLinksResponse, 'unary'>;
 }
 export const CopyLinksService: CopyLinksService = {

@@ -3,7 +3,7 @@
  * Edit that file and run `npm run generate`.
  *
  * Brokers tell the active controller how large their replicas are, how fast these grow, and how far new replicas have come.
- * The controller keeps that in memory only. Other nodes answer NOT_CONTROLLER. Needs metadata.version 8.
+ * The controller keeps that in memory only. Other nodes answer NOT_CONTROLLER.
  */
 import {
   type Decoder,

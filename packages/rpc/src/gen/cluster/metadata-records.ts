@@ -970,7 +970,7 @@ function readProducerIds(decoder: Decoder, end: number): ProducerIds {
   return { next };
 }
 
-/** A setting of a node, changed while the cluster runs. Needs metadata.version 8. */
+/** A setting of a node, changed while the cluster runs. */
 export interface BrokerSetting {
   /** -1: all nodes. */
   readonly brokerId: number;
@@ -1249,7 +1249,6 @@ function readBrokerState(decoder: Decoder, end: number): BrokerState {
   return { brokerId, brokerEpoch, fenced, shuttingDown };
 }
 
-/** Needs metadata.version 19. */
 export interface BrokerDegradation {
   readonly brokerId: number;
   /** Absent: the broker is no longer degraded. */
@@ -1386,7 +1385,7 @@ function readDegradation(decoder: Decoder, end: number): Degradation {
   return { cause, reason, usualMs, probationMs };
 }
 
-/** Forgets a fenced broker without replicas. Needs metadata.version 2. */
+/** Forgets a fenced broker without replicas. */
 export interface BrokerRemoval {
   readonly brokerId: number;
   readonly brokerEpoch: number;
@@ -1442,7 +1441,7 @@ function readBrokerRemoval(decoder: Decoder, end: number): BrokerRemoval {
   return { brokerId, brokerEpoch };
 }
 
-/** Replaces the state of the balancer. Needs metadata.version 8. */
+/** Replaces the state of the balancer. */
 export interface BalancerChange {
   /** The cluster was created with a balancer: balancer.mode defaults to auto. */
   readonly isAutoByDefault: boolean;
@@ -1533,7 +1532,7 @@ function readBalancerChange(decoder: Decoder, end: number): BalancerChange {
   return { isAutoByDefault, rebalance, bytesPerSecond, lost };
 }
 
-/** A registered broker begins or ceases to be decommissioned. Needs metadata.version 8. */
+/** A registered broker begins or ceases to be decommissioned. */
 export interface BrokerDecommission {
   readonly brokerId: number;
   readonly isActive: boolean;
@@ -1589,9 +1588,7 @@ function readBrokerDecommission(decoder: Decoder, end: number): BrokerDecommissi
   return { brokerId, isActive };
 }
 
-/**
- * The data directory of a decommissioned broker cannot register again. Needs metadata.version 8.
- */
+/** The data directory of a decommissioned broker cannot register again. */
 export interface DirectoryRetirement {
   readonly brokerId: number;
   readonly directoryId: string;
@@ -1652,11 +1649,9 @@ function readDirectoryRetirement(decoder: Decoder, end: number): DirectoryRetire
 export interface TopicCreation {
   readonly topicId: string;
   readonly name: string;
-  /** Clients can only read it. Needs metadata.version 1. */
+  /** Clients can only read it. */
   readonly internal: boolean;
-  /**
-   * Names the topic in directories, committed offsets and transactions. Absent: its name. Needs metadata.version 13.
-   */
+  /** Names the topic in directories, committed offsets and transactions. Absent: its name. */
   readonly storageName: string | undefined;
 }
 
@@ -1730,9 +1725,7 @@ function readTopicCreation(decoder: Decoder, end: number): TopicCreation {
   return { topicId, name, internal, storageName };
 }
 
-/**
- * Deletes a topic for clients and frees its name, but keeps its replicas. Needs metadata.version 13.
- */
+/** Deletes a topic for clients and frees its name, but keeps its replicas. */
 export interface TopicHiding {
   readonly topicId: string;
   readonly deletedMs: number;
@@ -1788,7 +1781,7 @@ function readTopicHiding(decoder: Decoder, end: number): TopicHiding {
   return { topicId, deletedMs };
 }
 
-/** Makes a hidden topic live under this name. Needs metadata.version 13. */
+/** Makes a hidden topic live under this name. */
 export interface TopicRestoration {
   readonly topicId: string;
   readonly name: string;
@@ -1865,7 +1858,7 @@ function readTopicRestoration(decoder: Decoder, end: number): TopicRestoration {
   return { topicId, name, afterEpochs };
 }
 
-/** Puts a topic on another timeline. Needs metadata.version 17. */
+/** Puts a topic on another timeline. */
 export interface TopicTimeline {
   readonly topicId: string;
   readonly timeline: Timeline | undefined;
@@ -1934,9 +1927,7 @@ function readTopicTimeline(decoder: Decoder, end: number): TopicTimeline {
   return { topicId, timeline, isFromRestore };
 }
 
-/**
- * Removes the records from each partition's offset on, up to its leader epoch. -1: none. Needs metadata.version 17.
- */
+/** Removes the records from each partition's offset on, up to its leader epoch. -1: none. */
 export interface TopicRewind {
   readonly topicId: string;
   readonly offsets: readonly number[];
@@ -2021,9 +2012,7 @@ function readTopicRewind(decoder: Decoder, end: number): TopicRewind {
   return { topicId, offsets, afterEpochs };
 }
 
-/**
- * Whether deleted topics are kept while deleted.topic.retention.ms is not set. Needs metadata.version 13.
- */
+/** Whether deleted topics are kept while deleted.topic.retention.ms is not set. */
 export interface UndoDefault {
   readonly isOn: boolean;
 }
@@ -2070,7 +2059,7 @@ function readUndoDefault(decoder: Decoder, end: number): UndoDefault {
 
 /**
  * When the cluster last ran, and the pause of deletion by age after a gap. All in ms since 1970;
- * without a pause, all but ran_ms are 0. Needs metadata.version 21.
+ * without a pause, all but ran_ms are 0.
  */
 export interface LastRun {
   readonly ranMs: number;
@@ -2263,7 +2252,6 @@ function readTopicSetting(decoder: Decoder, end: number): TopicSetting {
   return { topicId, name, value };
 }
 
-/** Needs metadata.version 5. */
 export interface GroupSetting {
   readonly groupId: string;
   readonly name: string;
@@ -2669,7 +2657,7 @@ export interface PartitionChange {
   readonly unclean: boolean;
   readonly elr: IdList | undefined;
   readonly offline: IdList | undefined;
-  /** With a leader: how much the leader epoch grows; 0: by 1. Needs metadata.version 1. */
+  /** With a leader: how much the leader epoch grows; 0: by 1. */
   readonly epochStep: number;
   readonly assignment: Assignment | undefined;
 }
@@ -2802,7 +2790,6 @@ function readPartitionChange(decoder: Decoder, end: number): PartitionChange {
   return { topicId, partition, leader, isr, unclean, elr, offline, epochStep, assignment };
 }
 
-/** Needs metadata.version 8. */
 export interface Assignment {
   /** During a move: its target, followed by the replicas that will be removed. */
   readonly replicas: readonly number[];
@@ -3035,7 +3022,7 @@ function readIdList(decoder: Decoder, end: number): IdList {
 }
 
 /**
- * This and the next three need metadata.version 9. Each puts one entry, or removes it. client/v1/security.proto
+ * This and the next three each put one entry, or remove it. client/v1/security.proto
  * explains their fields.
  */
 export interface UserCredential {
@@ -3158,7 +3145,7 @@ export interface AccessRule {
   readonly name: string;
   readonly prefixed: boolean;
   readonly deny: boolean;
-  /** This mirror has copied the rule. Needs metadata.version 15. */
+  /** This mirror has copied the rule. */
   readonly mirror: string | undefined;
 }
 
@@ -3447,9 +3434,7 @@ function readClientQuota(decoder: Decoder, end: number): ClientQuota {
   return { removed, user, clientId, ip, name, rate };
 }
 
-/**
- * Needs metadata.version 9. A later change of users, rights or quotas with this id is a copy, and is not applied.
- */
+/** A later change of users, rights or quotas with this id is a copy, and is not applied. */
 export interface AppliedChange {
   readonly id: string;
 }
@@ -3494,7 +3479,6 @@ function readAppliedChange(decoder: Decoder, end: number): AppliedChange {
   return { id };
 }
 
-/** Needs metadata.version 12. */
 export interface UserDeletion {
   readonly user: string;
   /** Greater than that of every earlier deletion. */
@@ -3630,7 +3614,7 @@ function readEndedSession(decoder: Decoder, end: number): EndedSession {
   return { removed, id, user, expiresMs };
 }
 
-/** An admin change is about to be decided. Needs metadata.version 12. */
+/** An admin change is about to be decided. */
 export interface ChangeClaim {
   readonly sequence: number;
   readonly subject: string;
@@ -3697,7 +3681,7 @@ function readChangeClaim(decoder: Decoder, end: number): ChangeClaim {
   return { sequence, subject, digest };
 }
 
-/** Who has set the dead-letter topic of a queue. Needs metadata.version 12. */
+/** Who has set the dead-letter topic of a queue. */
 export interface DeadLetterOwner {
   readonly groupId: string;
   /** Absent: nobody is known. */
@@ -3841,9 +3825,7 @@ export interface ArchiveChange {
   readonly roundMs: number;
   readonly restoredFrom: string;
   readonly pausedUntilMs: number;
-  /** Needs metadata.version 16. */
   readonly versionBase: number;
-  /** Needs metadata.version 17. */
   readonly firstProducerSerial: number;
   /** Needs metadata.version 23. */
   readonly restoringFrom: string | undefined;
@@ -3974,7 +3956,6 @@ export interface PointChange {
   readonly isRequested: boolean;
   readonly removed: boolean;
   readonly head: Extent | undefined;
-  /** Needs metadata.version 16. */
   readonly isPartial: boolean;
   /**
    * For a point that is dated in the future: how long it has been known since that was noticed. Older nodes ignore it.
@@ -4400,9 +4381,7 @@ function readArchivePointer(decoder: Decoder, end: number): ArchivePointer {
   };
 }
 
-/**
- * The schema registry needs metadata.version 14. packages/controller/src/parts/schemas.ts explains its records.
- */
+/** packages/controller/src/parts/schemas.ts explains its records. */
 export interface SchemaEntry {
   readonly id: number;
   readonly guid: string;
@@ -4412,7 +4391,7 @@ export interface SchemaEntry {
   readonly references: readonly StoredReference[];
   readonly metadata: string;
   readonly ruleSet: string;
-  /** These two are empty below metadata.version 18. */
+  /** These two are empty in older records. */
   readonly context: string;
   readonly unchecked: string;
 }
@@ -4814,9 +4793,7 @@ function readSchemaIds(decoder: Decoder, end: number): SchemaIds {
   return { last };
 }
 
-/**
- * Mirrors need metadata.version 15. packages/controller/src/parts/mirrors.ts explains their records.
- */
+/** packages/controller/src/parts/mirrors.ts explains their records. */
 export interface MirrorEntry {
   readonly name: string;
   readonly changeId: string;
@@ -4936,7 +4913,6 @@ export interface MirroredTopic {
   readonly ends: readonly number[];
   readonly problem: string;
   readonly removed: boolean;
-  /** These two need metadata.version 17. */
   readonly moment: TopicMoment | undefined;
   readonly cut: MirrorCut | undefined;
 }
@@ -5359,7 +5335,6 @@ function readMirrorCut(decoder: Decoder, end: number): MirrorCut {
   };
 }
 
-/** Needs metadata.version 17. */
 export interface MirrorMoment {
   readonly mirror: string;
   readonly version: number;

@@ -10,7 +10,7 @@ import type { Method } from '@relevo/base/ports';
 export interface PeersService {
   /**
    * The first part has the name of the stream, and as its value who asks. Each later part, in either direction, has
-   * one value. Needs metadata.version 7.
+   * one value.
    */
   readonly stream: Method<CallPart, CallPart, 'bidi'>;
 }

@@ -318,7 +318,7 @@ function readIsPrioritizedResponse(decoder: Decoder, end: number): IsPrioritized
 }
 
 export interface PermitsService {
-  /** Does not wait for permits to accrue. Needs metadata.version 20. */
+  /** Does not wait for permits to accrue. */
   readonly takePermits: Method<TakePermitsRequest, TakePermitsResponse, 'unary'>;
   /**
    * Whether a worker's topics are priorities. Only the broker that has the worker's `Join` stream knows.

@@ -1798,9 +1798,7 @@ export interface ReplicationService {
    * A replica with a damaged log reads batches from any other replica. Fails with UNAVAILABLE if that log is not open.
    */
   readonly readBatches: Method<ReadBatchesRequest, ReadBatchesResponse, 'unary'>;
-  /**
-   * Fails with UNAVAILABLE until the broker has stopped compacting the topic for a rewind. Needs metadata.version 17.
-   */
+  /** Fails with UNAVAILABLE until the broker has stopped compacting the topic for a rewind. */
   readonly describeCompaction: Method<
     DescribeCompactionRequest,
     DescribeCompactionResponse,

@@ -1,19 +1,16 @@
-/**
- * Calls partition leaders while `metadata.version` is below 7. At those versions, a broker uses the
- * leaders' public Produce and Fetch services, as an anonymous client.
- */
+/** Calls the leaders of a `PartitionWorld`, which serve only the services for clients. */
 import { errorCodeFromWireNumber } from '@relevo/base/errors';
 import { RPC_MESSAGE_BYTES_MAX } from '@relevo/base/limits';
 import { FetchService, Isolation } from '@relevo/rpc/gen/client/fetch';
 import { ProduceService } from '@relevo/rpc/gen/client/produce';
-import type { InterBrokerCalls } from './inter-broker-calls.ts';
-import type { PartitionLeaderCalls } from './leaders.ts';
+import type { InterBrokerCalls } from '@relevo/node/peers/inter-broker-calls';
+import type { PartitionLeaderCalls } from '@relevo/node/peers/leaders';
 
 const DEADLINE_MS = 10_000;
 const ISOLATIONS = { stable: Isolation.READ_COMMITTED, committed: Isolation.READ_UNCOMMITTED };
 const TIMESTAMPS = { earliest: -2, latest: -1 };
 
-export function legacyLeaderCalls(calls: InterBrokerCalls): PartitionLeaderCalls {
+export function clientLeaderCalls(calls: InterBrokerCalls): PartitionLeaderCalls {
   const idOf = ({ correlationId }: { readonly correlationId: number }): number => correlationId;
   const produces = calls.link(ProduceService.stream, { idOf, hasBackPressure: true });
   const fetches = calls.link(FetchService.stream, { idOf });
