@@ -23,7 +23,7 @@ x-broker: &broker
     target: relevo
     network: host
     args:
-      BASE_IMAGE: ${BASE_IMAGE:-node:26-bookworm-slim}
+      BASE_IMAGE: ${BASE_IMAGE:-node:26-trixie-slim}
       COMMIT: ${COMMIT:-}
   init: true
   restart: unless-stopped
@@ -92,7 +92,7 @@ x-example: &example
     target: examples
     network: host
     args:
-      BASE_IMAGE: ${BASE_IMAGE:-node:26-bookworm-slim}
+      BASE_IMAGE: ${BASE_IMAGE:-node:26-trixie-slim}
   profiles: [demo]
   init: true
   restart: unless-stopped

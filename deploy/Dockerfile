@@ -3,9 +3,9 @@
 #     docker build -f deploy/Dockerfile -t relevo .
 #     docker build -f deploy/Dockerfile -t relevo-examples --target examples .
 #
-# BASE_IMAGE: any image with npm and Node.js 26 or newer. It also creates the code cache.
+# BASE_IMAGE: any image with npm and Node.js 26.15 or newer. It also creates the code cache.
 # COMMIT: the commit that `relevo --version` names.
-ARG BASE_IMAGE=node:26-bookworm-slim
+ARG BASE_IMAGE=node:26-trixie-slim
 
 FROM ${BASE_IMAGE} AS build
 WORKDIR /relevo

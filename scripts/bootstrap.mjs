@@ -32,7 +32,7 @@ import { fileURLToPath, pathToFileURL } from 'node:url';
 const ROOT = resolve(dirname(fileURLToPath(import.meta.url)), '..');
 const STAMPS = join(ROOT, 'node_modules', '.cache', 'relevo');
 const CONSOLE = join(ROOT, 'packages', 'console');
-const NODE_MAJOR_MIN = 26;
+const NODE_MIN = '26.15';
 /** How often to check whether another process has finished its build. */
 const LOCK_POLL_MS = 100;
 const LOCK_EMPTY_MAX_MS = 10_000;
@@ -73,9 +73,9 @@ export function prepareFor(args) {
 }
 
 function checkNode() {
-  if (Number.parseInt(process.versions.node, 10) >= NODE_MAJOR_MIN) return;
+  if (process.versions.node.localeCompare(NODE_MIN, 'en', { numeric: true }) >= 0) return;
   fail(
-    `Relevo needs Node.js ${NODE_MAJOR_MIN} or newer, but this is ${process.versions.node}; ` +
+    `Relevo needs Node.js ${NODE_MIN} or newer, but this is ${process.versions.node}; ` +
       'install a newer one (https://nodejs.org) and run the command again',
   );
 }

@@ -23,11 +23,6 @@ const AZURE_APART = {
 /** The modules of libraries that read WebAssembly from their own directory: the file, and the code that reads it. */
 const WASM_READERS = [
   {
-    filter: /zstd-wasm[\\/]dist[\\/]common[\\/]index\.node\.js$/,
-    file: 'zstd.wasm',
-    reading: "readFile(resolve(__dirname, './zstd.wasm'))",
-  },
-  {
     filter: /lz4_wasm_nodejs\.js$/,
     file: 'lz4_wasm_nodejs_bg.wasm',
     reading: /require\('path'\)\.join\(__dirname.*\s+const bytes = .*;/,

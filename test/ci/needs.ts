@@ -15,7 +15,7 @@ type Provider = (attempt: Try) => Promise<Provided>;
 const ENGINE_STARTER = process.env['ENGINE_STARTER'];
 const BASE_IMAGE =
   process.env['BASE_IMAGE'] ??
-  (ENGINE_STARTER === undefined ? 'node:26-bookworm-slim' : 'node-base:local');
+  (ENGINE_STARTER === undefined ? 'node:26-trixie-slim' : 'node-base:local');
 /** Debian's packages for the nodes of a Kubernetes cluster. */
 const NODE_PACKAGES = readFileSync(join(ROOT, 'test/kubernetes/cluster/debian-packages'), 'utf8')
   .trim()

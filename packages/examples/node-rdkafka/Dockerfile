@@ -1,6 +1,6 @@
 # The microservices on node-rdkafka. It compiles librdkafka, which takes some minutes.
-ARG BUILD_IMAGE=node:26-bookworm
-ARG BASE_IMAGE=node:26-bookworm-slim
+ARG BUILD_IMAGE=node:26-trixie
+ARG BASE_IMAGE=node:26-trixie-slim
 
 FROM ${BUILD_IMAGE} AS build
 WORKDIR /example

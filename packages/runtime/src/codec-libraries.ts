@@ -1,23 +1,20 @@
 /**
- * The libraries behind snappy, LZ4 and zstd: native code where it can be loaded, and WebAssembly
+ * The libraries behind snappy and LZ4: native code where it can be loaded, and WebAssembly
  * elsewhere. WebAssembly runs on the event loop.
  */
 import { snappyDecompressedLength } from '@relevo/record/compression';
 import { decodeLz4Frame, encodeLz4Frame } from './lz4-frame.ts';
 import type { Lz4Frame } from './lz4-frame.ts';
 import type { tryLoadNativeLibrary } from './native-library.ts';
-import { prepareZstdForWasmDecoder } from './zstd-frame.ts';
 
 export type NativeLibraryLoader = typeof tryLoadNativeLibrary;
 
 export interface CodecLibrary<Packed = Buffer> {
   compress(plain: Buffer): Uint8Array | Promise<Uint8Array>;
-  /** Decompresses `packed`. The caller has already checked that the output fits into `maxBytes`. */
-  decompress(packed: Packed, maxBytes: number): Uint8Array | Promise<Uint8Array>;
+  /** The caller has already checked the size of the output. */
+  decompress(packed: Packed): Uint8Array | Promise<Uint8Array>;
 }
 
-/** A fast level, as in Kafka's clients. */
-const ZSTD_LEVEL = 3;
 /**
  * The native LZ4 library is slow to free large output buffers. To save memory, data of this size or
  * more is decompressed in JavaScript, and compressed with the library's synchronous function.
@@ -63,24 +60,5 @@ export async function loadLz4(findNative: NativeLibraryLoader): Promise<CodecLib
     // Strip the four-byte size prefix that the library adds to each block.
     compress: (plain) => encodeLz4Frame(plain, (block) => compress(block).subarray(4)),
     decompress: decodeLz4Frame,
-  };
-}
-
-export async function loadZstd(findNative: NativeLibraryLoader): Promise<CodecLibrary> {
-  const native = findNative('@mongodb-js/zstd');
-  if (native !== undefined) {
-    return {
-      compress: (plain) => native.compress(plain, ZSTD_LEVEL),
-      decompress: (packed) => native.decompress(packed),
-    };
-  }
-  const { init, compress, decompress } = await import('@bokuweb/zstd-wasm');
-  await init();
-  return {
-    compress: (plain) => compress(plain, ZSTD_LEVEL),
-    decompress: async (packed, maxBytes) => {
-      const { frames, roomBytes } = await prepareZstdForWasmDecoder(packed, maxBytes);
-      return decompress(frames, { defaultHeapSize: roomBytes });
-    },
   };
 }

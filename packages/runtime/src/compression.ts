@@ -1,8 +1,8 @@
 /**
- * Kafka's four compression codecs. Each library is loaded on first use. Only the gzip library can
- * limit its output. For the others, the output size is computed and checked before decompressing.
+ * Kafka's four compression codecs. gzip and zstd come from Node.js, which can limit their output. The
+ * libraries of the others are loaded on first use, and their output size is checked beforehand.
  *
- * gzip and native zstd run on the thread pool. LZ4 and snappy decompress on the event loop (1 ms
+ * gzip and zstd run on the thread pool. LZ4 and snappy decompress on the event loop (1 ms
  * per MiB), because their libraries would hold on to as much as 64 MiB in each of 16 threads.
  */
 import { setImmediate } from 'node:timers/promises';
@@ -23,18 +23,25 @@ import type {
   SnappyBlockCodec,
 } from '@relevo/record/compression';
 import { asBuffer } from './as-buffer.ts';
-import { loadLz4, loadSnappy, loadZstd } from './codec-libraries.ts';
+import { loadLz4, loadSnappy } from './codec-libraries.ts';
 import type { CodecLibrary, NativeLibraryLoader } from './codec-libraries.ts';
 import { gzipLengthWithoutTrailingGarbage } from './gzip-members.ts';
 import { readLz4Frame } from './lz4-frame.ts';
 import { tryLoadNativeLibrary } from './native-library.ts';
-import { zstdFitsWithin } from './zstd-frame.ts';
 
 const gzip = promisify<Uint8Array, zlib.ZlibOptions, Buffer>(zlib.gzip);
 const gunzip = promisify<Uint8Array, zlib.ZlibOptions, Buffer>(zlib.gunzip);
+const zstd = promisify<Uint8Array, zlib.ZstdOptions, Buffer>(zlib.zstdCompress);
+/** With `info`, the result also says how much of the input was read. */
+const unzstd = promisify(zlib.zstdDecompress) as unknown as (
+  bytes: Uint8Array,
+  options: zlib.ZstdOptions & { info: true },
+) => Promise<{ buffer: Buffer; engine: zlib.ZstdDecompress }>;
 
-/** The output of gzip is collected in pieces of up to this size. */
-const GZIP_PIECE_BYTES = 1 << 20;
+/** The output of gzip and zstd is collected in pieces of up to this size. */
+const PIECE_BYTES_MAX = 1 << 20;
+/** A guess at how much zstd has saved. Each further piece costs a trip to the thread pool. */
+const ZSTD_RATIO = 8;
 /** Snappy decompression yields to the event loop after about this many bytes of output. */
 const TURN_BYTES = 1 << 20;
 const SNAPPY_CALL_BYTES = 2048;
@@ -44,7 +51,6 @@ export const compressionCodecs: CompressionCodecs = createCompressionCodecs(tryL
 export function createCompressionCodecs(findNative: NativeLibraryLoader): CompressionCodecs {
   const lz4 = onFirstUse('lz4', 'lz4-napi', () => loadLz4(findNative));
   const snappy = snappyInTurns(onFirstUse('snappy', 'snappy', () => loadSnappy(findNative)));
-  const zstd = onFirstUse('zstd', '@mongodb-js/zstd', () => loadZstd(findNative));
 
   async function unpack(
     type: Exclude<CompressionType, 'none'>,
@@ -60,12 +66,10 @@ export function createCompressionCodecs(findNative: NativeLibraryLoader): Compre
       case 'lz4': {
         const frame = readLz4Frame(bytes, options.onProblem);
         if (frame.size > maxBytes) throw decompressedTooLargeError(type, maxBytes);
-        return (await lz4()).decompress(frame, maxBytes);
+        return (await lz4()).decompress(frame);
       }
       case 'zstd':
-        if (!(await zstdFitsWithin(bytes, maxBytes, options.onProblem)))
-          throw decompressedTooLargeError(type, maxBytes);
-        return (await zstd()).decompress(bytes, maxBytes);
+        return zstdDecompress(bytes, maxBytes);
     }
   }
 
@@ -81,7 +85,7 @@ export function createCompressionCodecs(findNative: NativeLibraryLoader): Compre
         case 'lz4':
           return (await lz4()).compress(asBuffer(bytes));
         case 'zstd':
-          return (await zstd()).compress(asBuffer(bytes));
+          return zstd(bytes, { pledgedSrcSize: bytes.length, chunkSize: pieceBytes(bytes.length) });
       }
     },
 
@@ -126,7 +130,7 @@ function snappyInTurns(library: () => Promise<CodecLibrary>): SnappyBlockCodec {
   return {
     compress: async (block) => (await library()).compress(asBuffer(block)),
     decompress: async (block) => {
-      const plain = await (await library()).decompress(asBuffer(block), Infinity);
+      const plain = await (await library()).decompress(asBuffer(block));
       turnBytes += plain.length + SNAPPY_CALL_BYTES;
       if (turnBytes >= TURN_BYTES) {
         turnBytes = 0;
@@ -145,12 +149,8 @@ async function gzipDecompress(
 ): Promise<Uint8Array> {
   // The last four bytes of gzip data state the uncompressed size of its last member.
   const stated = bytes.length < 4 ? 0 : bytes.readUInt32LE(bytes.length - 4);
-  const chunkSize = Math.min(
-    Math.max(stated + 1, zlib.constants.Z_DEFAULT_CHUNK),
-    GZIP_PIECE_BYTES,
-  );
   // One byte more than allowed, because node:zlib does not accept a limit of 0.
-  const limits = { maxOutputLength: maxBytes + 1, chunkSize };
+  const limits = { maxOutputLength: maxBytes + 1, chunkSize: pieceBytes(stated + 1) };
   try {
     return await gunzip(bytes, limits);
   } catch (error) {
@@ -161,6 +161,19 @@ async function gzipDecompress(
     return gunzip(bytes.subarray(0, size), limits);
   }
 }
+
+/** Decompresses zstd. Like Java, it refuses bytes that follow the last frame. */
+async function zstdDecompress(bytes: Buffer, maxBytes: number): Promise<Uint8Array> {
+  const chunkSize = pieceBytes(ZSTD_RATIO * bytes.length);
+  const limits = { maxOutputLength: maxBytes + 1, chunkSize };
+  const { buffer, engine } = await unzstd(bytes, { ...limits, info: true });
+  if (engine.bytesWritten < bytes.length)
+    throw malformedCompressionError('zstd', 'bytes follow the last frame');
+  return buffer;
+}
+
+const pieceBytes = (expected: number): number =>
+  Math.min(Math.max(expected, zlib.constants.Z_DEFAULT_CHUNK), PIECE_BYTES_MAX);
 
 function asBatchError(type: CompressionType, maxBytes: number, error: unknown): BatchError {
   if (error instanceof BatchError) return error;

@@ -1,6 +1,4 @@
 import { createRequire } from 'node:module';
-import type * as zstd from '@mongodb-js/zstd';
-import type * as crc32 from '@node-rs/crc32';
 import type * as lz4 from 'lz4-napi';
 import type * as snappy from 'snappy';
 
@@ -21,16 +19,12 @@ export function tryLoadNativeLibrary<Name extends keyof NativeLibraries>(
 }
 
 interface NativeLibraries {
-  '@mongodb-js/zstd': typeof zstd;
-  '@node-rs/crc32': typeof crc32;
   'lz4-napi': typeof lz4;
   snappy: typeof snappy;
 }
 
 /** Checks each native library's API, because a bundle may find an old version in the host application. */
 const HAS_OUR_API: Record<keyof NativeLibraries, (library: object) => boolean> = {
-  '@mongodb-js/zstd': (library) => 'decompress' in library,
-  '@node-rs/crc32': (library) => 'crc32c' in library,
   'lz4-napi': (library) => 'decompressFrameSync' in library,
   // Reject the callback-based snappy versions before 7, which alone export `isValidCompressed`.
   snappy: (library) => !('isValidCompressed' in library),

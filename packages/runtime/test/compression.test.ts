@@ -11,8 +11,6 @@ import { compressionCodecs, createCompressionCodecs } from '@relevo/runtime/comp
 import { crc32c } from '@relevo/runtime/crc32c';
 import { decodeLz4Frame, readLz4Frame } from '@relevo/runtime/lz4-frame';
 import { tryLoadNativeLibrary } from '@relevo/runtime/native-library';
-import { zstdFitsWithin } from '@relevo/runtime/zstd-frame';
-import zstd from '@mongodb-js/zstd';
 import lz4 from 'lz4-napi';
 import snappy from 'snappy';
 import { CODEC_STREAMS } from './codec-streams.ts';
@@ -89,12 +87,12 @@ describe.each(PACKED)('%s', (type) => {
   });
 });
 
-test.each(['@mongodb-js/zstd', '@node-rs/crc32', 'lz4-napi', 'snappy'] as const)(
+test.each(['lz4-napi', 'snappy'] as const)(
   'the native code of %s is used where it is installed',
   (name) => expect(tryLoadNativeLibrary(name)).toBeDefined(),
 );
 
-describe.each(['snappy', 'lz4', 'zstd'] as const)('%s without native code', (type) => {
+describe.each(['snappy', 'lz4'] as const)('%s without native code', (type) => {
   const outcomes = (packed: Uint8Array): Promise<string[]> =>
     Promise.all(
       [portable, compressionCodecs].map((each) =>
@@ -143,7 +141,7 @@ describe.each(['snappy', 'lz4', 'zstd'] as const)('%s without native code', (typ
   });
 });
 
-test('a zstd bomb is rejected from its block headers', async () => {
+test('a zstd bomb is rejected  at the limit', async () => {
   const repeated = (last: number): Buffer => {
     const header = last | (1 << 1) | ((128 * 1024) << 3);
     return Buffer.from([header & 255, (header >> 8) & 255, (header >> 16) & 255, 65]);
@@ -156,32 +154,14 @@ test('a zstd bomb is rejected from its block headers', async () => {
   expect(await codeOf(compressionCodecs.decompress('zstd', bomb, LIMIT))).toBe('TOO_LARGE');
 });
 
-test('the size of zstd data is known to the byte before it is decompressed', async () => {
-  const words = fc.array(fc.string({ minLength: 1, maxLength: 300 }), {
-    minLength: 1,
-    maxLength: 200,
-  });
-  const shape = fc.record({
-    words,
-    count: fc.nat(8000),
-    seed: fc.nat(),
-    level: fc.constantFrom(-5, 1, 3, 9),
-  });
-  await fc.assert(
-    fc.property(shape, async ({ words: all, count, seed, level }) => {
-      const picked = Array.from(
-        { length: count },
-        (_, at) => all[(Math.imul(at + seed, at) >>> 7) % all.length],
-      );
-      const bytes = Buffer.from(`-${picked.join('')}`);
-      const packed = await zstd.compress(bytes, level);
-      expect([
-        await zstdFitsWithin(packed, bytes.length - 1),
-        await zstdFitsWithin(packed, bytes.length),
-      ]).toEqual([false, true]);
-    }),
-    { numRuns: 60 },
-  );
+test('zstd has all its frames, and nothing after them', async () => {
+  const plain = randomBytes(300_000);
+  const frame = await compressionCodecs.compress('zstd', plain);
+  const read = (...parts: Uint8Array[]) =>
+    compressionCodecs.decompress('zstd', Buffer.concat(parts), LIMIT);
+  expect(Buffer.concat([plain, plain]).equals(await read(frame, frame))).toBe(true);
+  expect(await codeOf(read(frame, Buffer.from('junk')))).toBe('BAD_COMPRESSED_DATA');
+  expect(await codeOf(read(frame, frame.subarray(0, -1)))).toBe('BAD_COMPRESSED_DATA');
 });
 
 test('the decoder for large LZ4 frames agrees with the library, also about damage', async () => {
@@ -221,15 +201,6 @@ test('the decoder for large LZ4 frames agrees with the library, also about damag
   );
 });
 
-test('zstd with more blocks than released SDKs read is marked, so that the leader writes it again', async () => {
-  const many = CODEC_STREAMS.find(({ name }) => name === '3,000 blocks')?.of(Buffer.from('text'));
-  const problems: string[] = [];
-  await compressionCodecs.decompress('zstd', many ?? Buffer.alloc(0), LIMIT, {
-    onProblem: (problem) => problems.push(problem),
-  });
-  expect(problems).toEqual(['irregular']);
-});
-
 test('plain snappy is accepted as well as xerial’s framing', async () => {
   const plain = Buffer.from('as librdkafka writes it, as librdkafka writes it');
   const packed = await snappy.compress(plain);
@@ -251,7 +222,7 @@ test.each(FOREIGN)('%s from other tools is accepted', async (type, hex) => {
   expect(Buffer.from(plain).toString()).toBe('relevo relevo relevo\n');
 });
 
-test('both CRC-32C implementations agree for all lengths around the switch', () => {
+test('both CRC-32C implementations agree ', () => {
   const bytes = Uint8Array.from({ length: 600 }, (_, at) => at * 7);
   for (let length = 0; length <= 600; length++) {
     const view = bytes.subarray(600 - length);

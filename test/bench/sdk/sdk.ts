@@ -3,8 +3,8 @@
  *
  * The SDK with its defaults: keyed records of 1 KiB, six partitions, three brokers. Callers that await each send, and one that
  * enqueues in bulk, are compared with `lingerMs: 0`. A new group reads record by record, in a loop or with a handler.
- * "no addons" is the SDK without native code. DIR is a built clone of another
- * version: "before" is its SDK on its brokers, and "SDK before" its SDK on those of this version.
+ * DIR is a built clone of another version:
+ * "before" is its SDK on its brokers, and "SDK before" its SDK on those of this version.
  */
 import { randomUUID } from 'node:crypto';
 import { join, relative, resolve } from 'node:path';
@@ -59,7 +59,6 @@ async function measure({ bootstrap, brokers }: TestCluster, load: Load): Promise
   const cpuMs = (): number => brokers.reduce((sum, { pid = 0 }) => sum + processCost(pid).cpuMs, 0);
   const startMs = cpuMs();
   const figures = await measured([
-    ...(load['isNative'] === false ? ['--no-addons'] : []),
     join(import.meta.dirname, 'load.mjs'),
     JSON.stringify({ root: ROOT, bootstrap, ...load }),
   ]);
@@ -95,8 +94,8 @@ async function produceRows(cluster: TestCluster): Promise<Row[]> {
     const bars = Object.keys(others).map((other) =>
       atLeast(other === 'SDK before' ? 0.95 : 0.9, RATE, other),
     );
-    const runs = { Relevo: writing({}), ...others, 'no addons': writing({ isNative: false }) };
-    return { name, runs, bars: [...bars, shown(RATE, 'no addons')], isReadOnly: true };
+    const runs = { Relevo: writing({}), ...others };
+    return { name, runs, bars, isReadOnly: true };
   });
 }
 
@@ -120,14 +119,12 @@ async function consumeRows(cluster: TestCluster): Promise<Row[]> {
     isReadOnly: true,
     runs: {
       Relevo: reading({ load }),
-      'no addons': reading({ load, isNative: false }),
       ...(readingBefore && {
         'SDK before': reading({ load, root: before }),
         before: readingBefore({ load, root: before }),
       }),
     },
     bars: [
-      shown(RATE, 'no addons'),
       ...(readingBefore ? ['before', 'SDK before'] : []).map((other) => atLeast(0.95, RATE, other)),
       ...['cpuUsPerRecord', 'residentMb'].map((figure) => shown(figure, 'SDK before')),
     ],

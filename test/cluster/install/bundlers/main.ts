@@ -189,7 +189,7 @@ function withoutOptionalPackages(): void {
 function runsWithNativeCode(folder: string): void {
   const code = `process.on('exit', () => console.log(Object.keys(require.cache).filter((path) => path.endsWith('.node'))));
     import('./main.mjs');`;
-  const libraries = ['/crc32.', '/snappy.', '/lz4-napi.', '/zstd.', '/classic-level/'];
+  const libraries = ['/snappy.', '/lz4-napi.', '/classic-level/'];
   expectIn(run(folder, [process.execPath, '--eval', code]), RESULT, ...libraries);
 }
 

@@ -11,7 +11,6 @@ const WANTED: readonly (readonly [RegExp, RegExp])[] = [
   [/\b(ISC|0BSD)\b/, /Permission to use, copy, modify/],
   [/\bZlib\b/, /The origin of this software must not be misrepresented/],
   [/^hysnappy /, /Google Inc[^]*Redistributions in binary form/],
-  [/^@bokuweb\/zstd-wasm /, /Meta Platforms[^]*Redistributions in binary form/],
 ];
 
 /** Each bundled library comes with the text of its licence, and of the code that is compiled into it. */
