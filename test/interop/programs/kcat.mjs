@@ -87,7 +87,8 @@ function join({ group, topic }) {
     'auto.offset.reset': 'earliest',
     'partition.assignment.strategy': 'range',
   };
-  const child = start('-G', group, ...optionsOf(settings), '-J', '-u', topic);
+  // Without -E, kcat ends when it has lost its connection to each broker once.
+  const child = start('-G', group, ...optionsOf(settings), '-E', '-J', '-u', topic);
   member = { child, inbox: new Inbox(), partitions: [] };
   createInterface({ input: child.stdout.setEncoding('latin1') }).on('line', (line) => {
     void member.inbox.put([recordOf(line)]);
