@@ -76,7 +76,7 @@ describe.skipIf(!hasCommit(RELEASES[0]))('an upgrade', { timeout: 300_000 }, () 
     const broker = cluster.broker(1);
     await broker.stop();
     const before = filesBelow(broker.directory);
-    await expectRefusal(broker, 'must be at least 22');
+    await expectRefusal(broker, 'while all nodes run Relevo 0.5');
     expect(filesBelow(broker.directory)).toEqual(before);
     const config = readFileSync(broker.configFile, 'utf8');
     writeFileSync(broker.configFile, config.replace(/^.*metadata.version.max.*$/m, ''));

@@ -201,12 +201,11 @@ export const NODE_SETTING_TABLE = {
       'voters. After that it exits.',
   },
   'metadata.version.max': {
-    schema: integerRangeSettingSchema(0, METADATA_VERSION_MAX)
-      .refine(
-        (level) => level >= OLDEST_RUNNING_LEVEL,
-        `must be at least ${OLDEST_RUNNING_LEVEL}, the level of Relevo 0.5: remove it while all nodes run 0.5, or upgrade with a full stop (docs/operating/upgrading.md)`,
-      )
-      .optional(),
+    schema: integerRangeSettingSchema(
+      OLDEST_RUNNING_LEVEL,
+      METADATA_VERSION_MAX,
+      '. Raise a lower one while all nodes run Relevo 0.5, or upgrade with a full stop (docs/operating/upgrading.md)',
+    ).optional(),
     text:
       'The cluster does not use a higher metadata.version while a node has this setting. Without ' +
       'it, the cluster uses new features as soon as all nodes support them, and then there is no ' +

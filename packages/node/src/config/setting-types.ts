@@ -72,8 +72,12 @@ export const listSettingSchema = <Item>(
     )
     .pipe(z.array(item).min(1, { error }));
 
-export const integerRangeSettingSchema = (min: number, max: number): z.ZodType<number> => {
-  const error = `must be a whole number from ${min} to ${max}`;
+export const integerRangeSettingSchema = (
+  min: number,
+  max: number,
+  advice = '',
+): z.ZodType<number> => {
+  const error = `must be a whole number from ${min} to ${max}${advice}`;
   return numeric(
     parseNumber,
     z.number({ error }).int({ error }).min(min, { error }).max(max, { error }),
