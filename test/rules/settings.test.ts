@@ -187,7 +187,7 @@ Settings come from the YAML file of \`relevo broker --config FILE\`, from enviro
 from \`--set KEY=VALUE\`. Later ones override earlier ones. The last column says whether a setting can also
 [change while brokers run](#changing-them-while-brokers-run): \`cluster\` for all brokers, \`broker\` also for one. The others need a restart.
 
-- The file may be UTF-8 or UTF-16. Given Kafka's \`server.properties\`, the broker prints the same settings as YAML and exits.
+- The file may be UTF-8, or UTF-16 with a byte order mark. Given Kafka's \`server.properties\`, the broker prints the same settings as YAML and exits.
 - A switch may also be \`yes\`, \`no\`, \`on\` or \`off\`. Case does not matter in switches and in words from a list.
 - Paths may have \`~\`, \`$NAME\`, \`\${NAME}\` and \`%NAME%\`. A variable that is not set is refused, and so is a list of directories.
 - If a relative \`log.dir\` has no data next to the file, but has some in the working directory, the broker uses that and warns. It also

@@ -63,12 +63,7 @@ const unescaped = (text: string): string =>
   );
 
 function propertiesIn(path: string): Properties {
-  const bytes = readFileSync(path);
-  const unicode = decodeTextFile(bytes, { lenient: true });
-  const text = (unicode.includes('\uFFFD') ? bytes.toString('latin1') : unicode).replaceAll(
-    /\r\n?/g,
-    '\n',
-  );
+  const text = decodeTextFile(readFileSync(path)).replaceAll(/\r\n?/g, '\n');
   if (text.includes('\0')) throw new Error('it is not a text file');
   // Guess whether the file is for Java or librdkafka: only Java treats backslashes as escapes.
   const isJava = OF_JAVA.test(text) || !OF_LIBRDKAFKA.test(text);

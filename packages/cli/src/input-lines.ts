@@ -11,7 +11,7 @@ import { concatBytes, utf8Encode } from '@relevo/base/bytes';
 import {
   encodingFromBom,
   decodeIfPlainText,
-  detectUtf16WithoutBom,
+  WIDE_TEXT_ADVICE,
   type TextFileEncoding,
 } from '@relevo/base/text-files';
 import { CommandError } from './exit-codes.ts';
@@ -69,7 +69,7 @@ export class InputLines {
     let bytes = chunk;
     if (this.#head !== undefined) {
       bytes = this.#head = concatBytes([this.#head, chunk]);
-      const line = firstLine(bytes, isLast, this.#expected);
+      const line = firstLine(bytes, isLast);
       if (line === undefined) return new Uint8Array(0);
       this.#head = undefined;
       const encoding = this.#detectEncoding(line);
@@ -96,7 +96,10 @@ export class InputLines {
   #detectEncoding(line: Uint8Array): TextFileEncoding | undefined {
     const marked = encodingFromBom(line);
     if (marked === undefined) {
-      return this.#expected === 'text' ? (detectUtf16WithoutBom(line) ?? 'utf-8') : undefined;
+      if (this.#expected !== 'text') return undefined;
+      if (line.subarray(0, 2).includes(0))
+        throw new CommandError(`the input ${WIDE_TEXT_ADVICE}, or add --input binary`);
+      return 'utf-8';
     }
     // Binary data may start with a UTF-16 byte order mark by chance. So accept UTF-16 only if the
     // decoded line also contains an ASCII character, such as a line end.
@@ -125,14 +128,9 @@ const isText = (line: Uint8Array): boolean => decodeIfPlainText(line, 'utf-8') !
 const endsWithCr = (line: Uint8Array): boolean => line.at(-1) === CR && isText(line);
 
 /** Returns the first line with its line end, or undefined if more bytes are needed. */
-function firstLine(
-  head: Uint8Array,
-  isLast: boolean,
-  expected: StdinTextOrBinaryMode,
-): Uint8Array | undefined {
+function firstLine(head: Uint8Array, isLast: boolean): Uint8Array | undefined {
   const marked = encodingFromBom(head);
-  const isLittleEndian =
-    marked === 'utf-16le' || (expected === 'text' && head[1] === 0 && head[3] === 0);
+  const isLittleEndian = marked === 'utf-16le';
   const lf = head.indexOf(LF);
   const end = isLittleEndian || marked === 'utf-16be' ? utf16LineEnd(head, isLittleEndian) : lf + 1;
   if (end > 0) return head.subarray(0, end);

@@ -17,10 +17,8 @@ function read(text: string, encoding: BufferEncoding = 'utf8') {
 const SASL = 'security.protocol=SASL_SSL\nsasl.mechanism=PLAIN\n';
 const JAAS = `${SASL}sasl.jaas.config=a.PlainLoginModule required username="ann" `;
 
-test.each(['utf8', 'latin1', 'utf16le'] as const)(
-  "Confluent's template in %s",
-  async (encoding) => {
-    const text = String.raw`# A comment does not go on \
+test.each(['utf8', 'utf16le'] as const)("Confluent's template in %s", async (encoding) => {
+  const text = String.raw`# A comment does not go on \
 bootstrap.servers : SASL_SSL\://a\:9092, b:9092
   security.protocol sasl_ssl
 ! sasl.mechanism=GSSAPI
@@ -31,18 +29,17 @@ sasl.mechanism=PLAIN
 schema.registry.url=https://registry
 basic.auth.credentials.source=USER_INFO
 basic.auth.user.info=a:b`;
-    expect(await read(text.replaceAll('\n', '\r\n'), encoding)).toMatchObject({
-      source: {
-        bootstrap: ['a:9092', 'b:9092'],
-        username: 'KEY',
-        password: 'sé+/=#',
-        tls: { ca: '', skipsHostCheck: false },
-      },
-      registry: { url: 'https://registry', authorization: 'Basic YTpi' },
-      warnings: [],
-    });
-  },
-);
+  expect(await read(`\uFEFF${text.replaceAll('\n', '\r\n')}`, encoding)).toMatchObject({
+    source: {
+      bootstrap: ['a:9092', 'b:9092'],
+      username: 'KEY',
+      password: 'sé+/=#',
+      tls: { ca: '', skipsHostCheck: false },
+    },
+    registry: { url: 'https://registry', authorization: 'Basic YTpi' },
+    warnings: [],
+  });
+});
 
 test.each([
   [JAAS + String.raw`password="a\\"b\\\\c\u00e9; username=x";`, 'a"b\\cé; username=x'],
@@ -152,4 +149,8 @@ test.each([
     mechanism: 'AWS_MSK_IAM',
     username: '',
   });
+});
+
+test('a password in Latin-1 is refused with its line', async () => {
+  await expect(read(`${JAAS}password="sé";`, 'latin1')).rejects.toThrow(/line \d is not UTF-8/);
 });

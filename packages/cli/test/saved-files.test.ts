@@ -67,9 +67,14 @@ describe('produce', () => {
     ['two marks', '\uFEFFk1:paid\n\uFEFFk2:😀'],
     ['UTF-16', Buffer.from(`\uFEFF${text}\r\n`, 'utf16le')],
     ['big-endian UTF-16', Buffer.from(`\uFEFF${text}`, 'utf16le').swap16()],
-    ['UTF-16 without a mark', Buffer.from(text, 'utf16le')],
   ])('reads keys and values with %s like clean ones', async (_, input) => {
     expect(String((await stored(input, ['-K', ':'])).records)).toBe('k1=paid|k2=😀|');
+  });
+
+  test('refuses keys and values in UTF-16 without a mark', async () => {
+    const file = saved(Buffer.from(text, 'utf16le'));
+    const { stderr } = await relevo(['produce', await newTopic(), '-K', ':', '-f', file]);
+    expect(stderr).toContain('UTF-16 without a byte order mark; save it as UTF-8');
   });
 
   test.each([

@@ -5,7 +5,7 @@
  * then only the new one.
  */
 import { utf8Decode, utf8Encode } from '@relevo/base/bytes';
-import { encodingFromBom, decodeTextFile, detectUtf16WithoutBom } from '@relevo/base/text-files';
+import { decodeTextFile } from '@relevo/base/text-files';
 
 const SECRET_LENGTH_MIN = 32;
 const SECRET_LENGTH_MAX = 1024;
@@ -34,7 +34,7 @@ export function parseSecretFile(
   } catch {
     return splitSecretLines(decodeTextFile(bytes, { lenient: true }).replaceAll('\r', '\n'), file);
   }
-  if (encodingFromBom(bytes)?.startsWith('utf-16') ?? detectUtf16WithoutBom(bytes) !== undefined) {
+  if (text.includes('\0')) {
     warn(
       `${file} looks like UTF-16, but is read as UTF-8: it only matches copies with the same bytes`,
     );

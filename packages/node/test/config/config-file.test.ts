@@ -112,11 +112,14 @@ describe('a configuration file', () => {
     ['a byte order mark', Buffer.from(`\uFEFF${text}`)],
     ['UTF-16 and CRLF', Buffer.from(`\uFEFF${text.replaceAll('\n', '\r\n')}`, 'utf16le')],
     ['big-endian UTF-16', Buffer.from(`\uFEFF${text}`, 'utf16le').swap16()],
-    ['UTF-16 without a mark', Buffer.from(text, 'utf16le')],
     ['document marks', Buffer.from(`---\n${text}---\n# the end\n`)],
     ['a comment in Latin-1', Buffer.from(`# Zürich\n${text}`, 'latin1')],
   ])('with %s is read like a clean one', (_, bytes) => {
     expect(saved(bytes)).toEqual(saved(text));
+  });
+
+  test('in UTF-16 without a mark is refused', () => {
+    expect(() => saved(Buffer.from(text, 'utf16le'))).toThrow('save it as UTF-8');
   });
 
   test.each([
