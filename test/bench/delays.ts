@@ -71,12 +71,14 @@ async function measure(cluster: TestCluster, relevo: Relevo): Promise<boolean> {
   let repeated = 0;
   let killedMs = Infinity;
   const queue = relevo.queue({ group: NAME, topics: [NAME], concurrency: 100 });
-  const running = queue.run(({ value }) => {
-    const number = Number(Buffer.from(value ?? []).toString());
-    if (number >= measured) return;
-    // The kill may lose the acknowledgement of a job that was due before it.
-    if (lateMs[number] !== Infinity && firstMs + number > killedMs) repeated += 1;
-    lateMs[number] = Math.min(lateMs[number], Date.now() - firstMs - number);
+  const running = queue.run({
+    handler: ({ value }) => {
+      const number = Number(Buffer.from(value ?? []).toString());
+      if (number >= measured) return;
+      // The kill may lose the acknowledgement of a job that was due before it.
+      if (lateMs[number] !== Infinity && firstMs + number > killedMs) repeated += 1;
+      lateMs[number] = Math.min(lateMs[number], Date.now() - firstMs - number);
+    },
   });
   await write(relevo, firstMs);
   await untilAllDelayed(relevo, firstMs);

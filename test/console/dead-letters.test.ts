@@ -36,7 +36,7 @@ test('dead letters are counted, shown with their data, and retried or discarded 
   };
 
   const worker = site.relevo.queue({ group: 'caller', topics: ['hooks'] });
-  const running = worker.run(() => undefined);
+  const running = worker.run({ handler: () => undefined });
   await page.goto('/queues');
   await page.getByRole('row', { name: 'caller stable 0 1 11 dead letters' }).waitFor();
   expect(await page.locator('main .good').count()).toBe(0);

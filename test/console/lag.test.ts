@@ -80,7 +80,7 @@ test('a member says why it is stalled, and a queue names the key that holds it u
     Array.from({ length: 9_100 }, () => ({ key, value: '' })),
   );
   await using worker = site.relevo.queue({ group: 'sender', topics: ['mails'], by: 'key' });
-  void worker.run((job) => job.postpone({ delayMs: 3_600_000 }));
+  void worker.run({ handler: (job) => job.postpone({ delayMs: 3_600_000 }) });
   await using early = site.relevo.consumer({ group: 'early', topics: ['planned'], from: 'latest' });
   await early.start();
   await page.goto('/groups/early/members');

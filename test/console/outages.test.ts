@@ -65,7 +65,7 @@ beforeAll(async () => {
   const reading = { topics: ['orders'], signal };
   for (const running of [
     relevo.consumer({ ...reading, group: 'billing', from: 'earliest' }).run({ handler() {} }),
-    relevo.queue({ ...reading, group: 'packer' }).run(() => undefined),
+    relevo.queue({ ...reading, group: 'packer' }).run({ handler: () => undefined }),
     sales.run(relevo),
     runPipeline(relevo, archive, { signal }),
   ])
@@ -143,7 +143,7 @@ test('no page shows a stalled queue as well', TOUR, async () => {
   await Promise.all(Array.from({ length: 9_100 }, () => producer.send(mail)));
   relevo
     .queue({ group: 'sender', topics: ['mails'], by: 'key', signal })
-    .run((job) => job.postpone({ delayMs: 3_600_000 }))
+    .run({ handler: (job) => job.postpone({ delayMs: 3_600_000 }) })
     .catch(report);
   await until('the stall', async () =>
     (await api.ok('GET /v1/queues/sender')).partitions.some(({ stall }) => stall),

@@ -29,14 +29,14 @@ test('the list says that a queue is paused or stalled, and shows its backlog', a
   await relevo.admin.queues.create('faxer', { topics: ['faxes'] });
   await relevo.admin.queues.pause('faxer');
   await using resting = relevo.queue({ group: 'faxer', topics: ['faxes'] });
-  void resting.run(() => undefined);
+  void resting.run({ handler: () => undefined });
   await site.fill(
     'mails',
     Array.from({ length: 9_100 }, () => ({ partition: 1, key: 'acme', value: '' })),
     2,
   );
   await using stuck = relevo.queue({ group: 'sender', topics: ['mails'], by: 'key' });
-  void stuck.run((job) => job.postpone({ delayMs: 3_600_000 }));
+  void stuck.run({ handler: (job) => job.postpone({ delayMs: 3_600_000 }) });
 
   await page.goto('/queues');
   await row(/^faxer paused 3 1 /).waitFor();

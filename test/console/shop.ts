@@ -90,7 +90,9 @@ export async function openShop(site: Site, signal: AbortSignal): Promise<void> {
     consume('analytics', () => pause(20)),
     consume('analytics', () => pause(20)),
     consume('fraud-check', () => ended),
-    relevo.queue({ group: 'mailer', topics: ['emails'], concurrency: 3 }).run(() => ended),
+    relevo
+      .queue({ group: 'mailer', topics: ['emails'], concurrency: 3 })
+      .run({ handler: () => ended }),
   ]).catch((error) => signal.aborted || console.error(error));
 }
 

@@ -25,8 +25,10 @@ export async function readRateLimit({ admin }: Relevo): Promise<Record<string, s
 export async function countDailyJobs(relevo: Relevo): Promise<number> {
   let [daily, others] = [0, 0];
   const queue = relevo.queue(DAILY);
-  const running = queue.run(() => {
-    daily++;
+  const running = queue.run({
+    handler: () => {
+      daily++;
+    },
   });
   for await (const job of relevo.queue({ group, topics })) {
     await job.accept();

@@ -188,20 +188,9 @@ function useProfile({ env }: ProcessHost, command: Command): readonly string[] {
   return profile === undefined ? [] : applyProfile(command, profile);
 }
 
-/** Reads the environment variable RELEVO_BOOTSTRAP, or else RELEVO_BROKERS. Undefined if neither is set. */
-export function bootstrapFromEnvironment(
-  env: ProcessHost['env'],
-): { readonly name: string; readonly value: string } | undefined {
-  for (const name of ['RELEVO_BOOTSTRAP', 'RELEVO_BROKERS']) {
-    const value = env[name];
-    if (value !== undefined) return { name, value };
-  }
-  return undefined;
-}
-
 /**
  * Returns the bootstrap addresses. In order of precedence, they come from --bootstrap, --profile,
- * RELEVO_BOOTSTRAP (or its old name RELEVO_BROKERS), the current profile, or the default.
+ * RELEVO_BOOTSTRAP , the current profile, or the default.
  */
 export function resolveBootstrapAddresses(
   env: ProcessHost['env'],
@@ -228,7 +217,8 @@ function chosenAddress(
   options: AddressOptions,
 ): { readonly name: string; readonly value: string; readonly profile?: string } | undefined {
   if (options.bootstrap !== undefined) return { name: '--bootstrap', value: options.bootstrap };
-  const variable = bootstrapFromEnvironment(env);
+  const given = env['RELEVO_BOOTSTRAP'];
+  const variable = given === undefined ? undefined : { name: 'RELEVO_BOOTSTRAP', value: given };
   if (variable !== undefined && options.profile === undefined) return variable;
   const profile = chosenProfile(env, options.profile);
   const value = profile?.settings['bootstrap'];

@@ -37,7 +37,7 @@ afterEach(async () => {
 async function diagnose(
   ...addresses: readonly string[]
 ): Promise<{ exitCode: number; verdict: string; checks: readonly Finding[] }> {
-  const given = addresses.flatMap((address) => ['--broker', address]);
+  const given = ['--bootstrap', addresses.join()];
   const { exitCode, stdout } = await relevo(['doctor', '--json', ...given]);
   const { verdict, checks } = JSON.parse(stdout) as { verdict: string; checks: Finding[] };
   return { exitCode, verdict, checks };
@@ -408,13 +408,13 @@ describe('the command line', () => {
   test.each(['localhost', 'http://localhost:9093', 'localhost:99999', 'localhost:0'])(
     '%s is not a valid address',
     async (address) => {
-      const { exitCode, stdout, stderr } = await relevo(['doctor', '--broker', address]);
+      const { exitCode, stdout, stderr } = await relevo(['doctor', '--bootstrap', address]);
       expect({ exitCode, stdout }).toEqual({ exitCode: 2, stdout: '' });
       expect(stderr).toContain(`"${address}" is not a valid broker address`);
     },
   );
 
-  test('--broker accepts several addresses; the default is --bootstrap, then RELEVO_BOOTSTRAP', async () => {
+  test('--bootstrap accepts several addresses; the default is RELEVO_BOOTSTRAP', async () => {
     const [one, two] = [await refusing(), await refusing()];
     const { checks } = await diagnose(`${one},${two}`, one);
     expect(checks.map(({ subject }) => subject)).toEqual([one, one, two, two]);

@@ -54,7 +54,7 @@ describe('queue', () => {
         .producer()
         .send(Array.from({ length: 9_100 }, () => ({ topic: 'mails', key, value: '' })));
       const worker = client.queue({ group: 'sender', topics: ['mails'], by: 'key' });
-      void worker.run((job) => job.postpone({ delayMs: 3_600_000 }));
+      void worker.run({ handler: (job) => job.postpone({ delayMs: 3_600_000 }) });
       await client.consumer({ group: 'early', topics: ['planned'], from: 'latest' }).start();
       const shows = (argv: readonly string[], text: RegExp): Promise<void> =>
         vi.waitFor(async () => expect(await ok(argv)).toMatch(text), {

@@ -45,7 +45,7 @@ describe.each(['stopped', 'killed'] as const)('the data of a %s broker', (end) =
     const broker = await stored.start();
     onTestFinished(() => broker.stop());
     const diagnosis = await vi.waitUntil(async () => {
-      const outcome = await relevo(['doctor', '--broker', broker.address]);
+      const outcome = await relevo(['doctor', '--bootstrap', broker.address]);
       return outcome.exitCode === 1 && outcome.stdout;
     }, 60_000);
     expect(diagnosis).toMatch(/FAIL +partitions +broker 1: records cannot be read.* orders-0: /);

@@ -62,7 +62,6 @@ test('the address comes from the first of option, --profile, variable, current p
   expect(await addressOf('topic list', env)).toBe('variable');
   expect(await addressOf('topic list --profile two', env)).toBe('two');
   expect(await addressOf('topic list --profile two --bootstrap option', env)).toBe('option');
-  expect(await addressOf('topic list', { RELEVO_BROKERS: 'old-name' })).toBe('old-name');
 });
 
 test('"profile use" and "profile list" name the variables that win over the profile', async () => {
@@ -74,7 +73,6 @@ test('"profile use" and "profile list" name the variables that win over the prof
     expect(await ok(line, { RELEVO_BOOTSTRAP: 'a:1' })).toContain(
       'RELEVO_BOOTSTRAP is set: commands connect to a:1, not to the address of profile one',
     );
-    expect(await ok(line, { RELEVO_BROKERS: 'a:1' })).toContain('RELEVO_BROKERS is set');
     expect(await ok(line, { RELEVO_PROFILE: 'two' })).toContain(
       'RELEVO_PROFILE is set: commands use profile two',
     );

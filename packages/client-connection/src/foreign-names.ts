@@ -114,6 +114,11 @@ const HINTS: Readonly<Record<string, Hints>> = {
   queue: {
     ...READING,
     ...JOB,
+    ...forAll(
+      ['attempts', 'backoffMs', 'backoffMaxMs'],
+      'use "retry": { attempts, initialMs, maxMs }',
+    ),
+    ordering: meant('by'),
     ...forAll(['name', 'queueName'], meant('group')),
     ...forAll(['eachMessage', 'handler', 'processor'], 'pass the function to run({ handler })'),
     ...forAll(['lockDuration', 'stalledInterval'], meant('lockMs')),
@@ -131,13 +136,6 @@ const HINTS: Readonly<Record<string, Hints>> = {
     ...HANDLING,
     ...forAll(['rateLimit', 'limiter'], 'pass "rateLimit" to relevo.queue()'),
     lockMs: 'pass "lockMs" to relevo.queue()',
-    connection: CONNECTION,
-  },
-  'call of run': {
-    ...forAll(
-      ['concurrency', 'by', 'retry', 'deadLetterTopic', 'timeoutMs'],
-      'pass it beside the handler: run({ handler, … })',
-    ),
     connection: CONNECTION,
   },
   'call of createTopic': {

@@ -109,7 +109,6 @@ export type {
 export type { Queue } from './queue/queue.ts';
 export type { Job, JobData, ReleaseOptions } from './queue/job.ts';
 export type {
-  JobHandler,
   JobRunOptions,
   NewQueue,
   QueueOptions,

@@ -58,12 +58,13 @@ const CASES: readonly (readonly [what: string, call: Call, hints: Record<string,
   [
     'a queue',
     (client, options) => client.queue(options),
-    { lockDuration: '"lockMs"', limiter: '"rateLimit"', removeOnComplete: 'retention.ms' },
-  ],
-  [
-    'run of a queue',
-    (client, options) => client.queue(member).run(handler, options),
-    { concurrency: 'run({ handler' },
+    {
+      backoffMs: '"retry"',
+      ordering: '"by"',
+      lockDuration: '"lockMs"',
+      limiter: '"rateLimit"',
+      removeOnComplete: 'retention.ms',
+    },
   ],
   [
     'createTopic',

@@ -91,7 +91,9 @@ test('one trace goes through a queue, a processor, a group, a transaction and a 
   for (const topic of ['a', 'b', 'c']) await relevo.admin.createTopic({ topic, partitions: 1 });
   const producer = relevo.producer();
   await context.with(REQUEST, () => producer.send(JOB));
-  void relevo.queue({ group: 'crew', topics: ['jobs'] }).run(() => producer.send({ topic: 'a' }));
+  void relevo
+    .queue({ group: 'crew', topics: ['jobs'] })
+    .run({ handler: () => producer.send({ topic: 'a' }) });
   void relevo
     .processor({
       ...JOBS,

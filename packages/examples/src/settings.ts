@@ -80,16 +80,11 @@ export class SettingsError extends Error {
 export function readExampleAppSettings(
   environment: Readonly<Record<string, string | undefined>>,
 ): ExampleAppSettings {
-  // The old name of RELEVO_BOOTSTRAP.
-  const { RELEVO_BROKERS: brokers } = environment;
-  const parsed = schema.safeParse({
-    ...(brokers !== undefined && { RELEVO_BOOTSTRAP: brokers }),
-    ...environment,
-  });
+  const parsed = schema.safeParse(environment);
   if (parsed.success) return parsed.data;
   const mistakes = parsed.error.issues.map(({ path, message }) => {
     const name = path.join('.');
-    const given = environment[name] ?? brokers;
+    const given = environment[name];
     return `${name} ${message}, not ${JSON.stringify(given)}`;
   });
   throw new SettingsError(`invalid environment: ${mistakes.join('; ')}`);

@@ -25,17 +25,6 @@ test('valid settings are used', () => {
   expect(settings).toMatchObject({ RELEVO_BOOTSTRAP: ['a:1', '[::1]:65535'], PORT: 0, HOST: '::' });
 });
 
-test('RELEVO_BROKERS, the old name of RELEVO_BOOTSTRAP, still works', () => {
-  expect(readExampleAppSettings({ RELEVO_BROKERS: 'a:1' })).toMatchObject({
-    RELEVO_BOOTSTRAP: ['a:1'],
-  });
-  const both = readExampleAppSettings({ RELEVO_BROKERS: 'a:1', RELEVO_BOOTSTRAP: 'b:1' });
-  expect(both).toMatchObject({ RELEVO_BOOTSTRAP: ['b:1'] });
-  expect(() => readExampleAppSettings({ RELEVO_BROKERS: 'nope' })).toThrow(
-    /^invalid environment: RELEVO_BOOTSTRAP [^\n]+, not "nope"$/,
-  );
-});
-
 test.each(Object.keys(readExampleAppSettings({})))('%s must not be empty', (name) => {
   expect(() => readExampleAppSettings({ [name]: '' })).toThrow(
     new RegExp(`^invalid environment: ${name} must be [^\\n]+, not ""$`),

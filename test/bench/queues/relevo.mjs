@@ -66,7 +66,7 @@ async function startIdle({ queues }) {
     new Promise((resolve, reject) => {
       const own = [0, 1, 2].map(() => relevo.queue({ group: topic, topics: [topic] }));
       workers.push(...own);
-      for (const worker of own) worker.run(() => resolve()).catch(reject);
+      for (const worker of own) worker.run({ handler: () => resolve() }).catch(reject);
       producer.send({ topic, value: 'job' }).catch(reject);
     });
   await Promise.all((await createAll('idle', queues)).map(start));
@@ -85,7 +85,7 @@ const driver = {
   work(topic, concurrency, onDone) {
     const queue = relevo.queue({ group: topic, topics: [topic], concurrency });
     const onAccepted = (job, error) => error ?? onDone(Buffer.from(job.value).toString());
-    const running = queue.run(() => undefined, { onAccepted });
+    const running = queue.run({ handler: () => undefined,  onAccepted  });
     return () => Promise.all([queue.close(), running]);
   },
 };

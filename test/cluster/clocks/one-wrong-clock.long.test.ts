@@ -178,7 +178,9 @@ class Shop {
     await admin.createTopic({ topic: 'brief', assignment, config: { 'retention.ms': SOON_MS } });
     const shop = new Shop(relevo);
     const queue = relevo.queue({ group: 'workers', topics: ['jobs'] });
-    const running = queue.run(({ value }) => void shop.#started.set(String(value), Date.now()));
+    const running = queue.run({
+      handler: ({ value }) => void shop.#started.set(String(value), Date.now()),
+    });
     onTestFinished(() => queue.close({ timeoutMs: 0 }).then(() => running));
     return shop;
   }

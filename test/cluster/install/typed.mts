@@ -80,7 +80,7 @@ export async function mistakes(relevo: Relevo): Promise<void> {
     record.value.cents.toString();
   }
   // @ts-expect-error A job has no such field.
-  await relevo.queue({ group: 'mail', topics: [orders] }).run((job) => job.value.total);
+  await relevo.queue({ group: 'mail', topics: [orders] }).run({ handler: (job) => job.value.total });
   relevo.processor({
     group: 'copies',
     topics: [orders],
@@ -153,7 +153,7 @@ export async function narrowing(relevo: Relevo): Promise<void> {
     batchHandler: (records) => records.map((each) => each.topic === orders.name && each.value.id),
   });
   await relevo.queue(shared).run({ handler: (job) => job.topic === orders.name && job.value.id });
-  await relevo.queue(shared).run((job) => job.topic === orders.name && job.value.id);
+  await relevo.queue(shared).run({ handler: (job) => job.topic === orders.name && job.value.id });
   await relevo.processor(shared).run({
     handler: (record, { send }) => {
       if (record.topic === orders.name) send({ topic: orders, value: record.value });

@@ -100,7 +100,7 @@ async function restart(broker: BrokerProcess, settings: string): Promise<void> {
 
 async function cli(...args: string[]): Promise<Buffer> {
   const options = { encoding: 'buffer', maxBuffer: 2 * BATCH_BYTES_MAX } as const;
-  const env = { ...process.env, RELEVO_BROKERS: cluster.bootstrap.join() };
+  const env = { ...process.env, RELEVO_BOOTSTRAP: cluster.bootstrap.join() };
   return (await promisify(execFile)(process.execPath, [cluster.cli, ...args], { ...options, env }))
     .stdout;
 }

@@ -47,7 +47,7 @@ export class BusyGroups {
     const jobs = Array.from({ length: 9_100 }, () => ({ topic: HELD_UP, key: 'k1', value: '' }));
     await this.#relevo.producer().send(jobs);
     this.#worker = this.#relevo.queue({ group: HELD_UP, topics: [HELD_UP], by: 'key' });
-    void this.#worker.run((job) => job.postpone({ delayMs: 3_600_000 }));
+    void this.#worker.run({ handler: (job) => job.postpone({ delayMs: 3_600_000 }) });
     await this.#consumer('early', 'planned').start();
   }
 

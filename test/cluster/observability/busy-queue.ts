@@ -4,6 +4,8 @@ import type { Relevo } from '@relevo/client';
 export function keepQueueBusy(relevo: Relevo, topic: string): Promise<() => Promise<void>> {
   const queue = relevo.queue({ group: 'workers', topics: [topic] });
   return new Promise((resolve, reject) => {
-    queue.run(() => undefined, { onAccepted: () => resolve(() => queue.close()) }).catch(reject);
+    queue
+      .run({ handler: () => undefined, onAccepted: () => resolve(() => queue.close()) })
+      .catch(reject);
   });
 }

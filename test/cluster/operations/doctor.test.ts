@@ -69,7 +69,7 @@ async function run(argv: readonly string[]): Promise<{ exitCode: number | null; 
 }
 
 async function doctor(...brokers: readonly string[]): Promise<Diagnosis> {
-  const given = brokers.flatMap((broker) => ['--broker', broker]);
+  const given = ['--bootstrap', brokers.join()];
   const { exitCode, out } = await run(['doctor', '--json', ...given]);
   const told = JSON.parse(out) as Pick<Diagnosis, 'checks' | 'verdict'>;
   // Round trips are slow on a busy machine.
@@ -184,7 +184,7 @@ test('Ctrl-C ends it', async () => {
   const port = await new Promise<number>((resolve) => {
     mute.listen(0, '127.0.0.1', () => resolve((mute.address() as AddressInfo).port));
   });
-  const child = spawn(process.execPath, [CLI, 'doctor', '--broker', `127.0.0.1:${port}`], {
+  const child = spawn(process.execPath, [CLI, 'doctor', '--bootstrap', `127.0.0.1:${port}`], {
     stdio: ['ignore', 'ignore', 'pipe'],
   });
   const closed = once(child, 'close');

@@ -71,15 +71,16 @@ test('a worker goes on with its settings, and so does a processor', async () => 
   const queue = relevo.queue({
     group: 'crew',
     topics: ['jobs'],
-    attempts: 2,
-    backoffMs: 0,
+    retry: { attempts: 2, initialMs: 0 },
     deadLetterTopic: 'failed',
   });
   const running = Promise.all([
     processor.run(),
-    queue.run(({ value, attempt }) => {
-      attempts.push(`${String(value)} ${attempt}`);
-      throw new Error('out of stock');
+    queue.run({
+      handler: ({ value, attempt }) => {
+        attempts.push(`${String(value)} ${attempt}`);
+        throw new Error('out of stock');
+      },
     }),
   ]);
   await untilDeadLetter();

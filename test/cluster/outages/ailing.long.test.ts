@@ -96,7 +96,7 @@ describe('a partition whose only log is damaged', () => {
     const status = await cli(['cluster', 'status']);
     expect(status.out).toMatch(/2 partitions: 1 without a leader,.* 1 replica offline/);
     expect(status.out).toMatch(/\nsolo-0 has no leader: the log on broker 3.* cannot be used/);
-    const doctor = await run(['doctor', '--broker', cluster.broker(1).address]);
+    const doctor = await run(['doctor', '--bootstrap', cluster.broker(1).address]);
     expect(doctor.exitCode).toBe(1);
     expect(doctor.out).toMatch(/FAIL +partitions +cluster: 1 of 2 partitions without a leader/);
     expect(doctor.out).toMatch(/solo-0: every replica .* is offline; the log of broker 3 says why/);

@@ -86,15 +86,17 @@ test.each(LIBRARIES.flatMap((library) => [1, 2, 5].map((seed) => [library, seed]
       group: `${id}-queue`,
       topics: [posted],
       deadLetterTopic: dead.name,
-      attempts: 1,
+      retry: { attempts: 1 },
     });
     const jobs: unknown[] = [];
     const running = Promise.all([
       app.run(relevo),
       processor.run(),
-      queue.run(({ value, offset }) => {
-        jobs[offset] = value;
-        throw new Error('it fails');
+      queue.run({
+        handler: ({ value, offset }) => {
+          jobs[offset] = value;
+          throw new Error('it fails');
+        },
       }),
     ]);
     await Promise.race([check(processed), running]);

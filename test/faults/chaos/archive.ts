@@ -359,7 +359,10 @@ async function finishWork(context: Context, total: number) {
   const stuck: string[] = [];
   await using processor = bookkeeper(relevo);
   await using queue = relevo.queue({ group: QUEUE, topics: ['transfers'] });
-  const runs = [processor.run(), queue.run(({ value }) => void delivered.add(idOf(value)))];
+  const runs = [
+    processor.run(),
+    queue.run({ handler: ({ value }) => void delivered.add(idOf(value)) }),
+  ];
   for (const run of runs) run.catch((error: unknown) => stuck.push(String(error)));
   for (const progress of [booked, audited]) {
     const left = await drain(context, total, () => progress(relevo));

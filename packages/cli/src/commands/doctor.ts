@@ -1,5 +1,5 @@
 /** `relevo doctor`: finds out, from the client's side, why a client cannot work with a cluster. */
-import { Command, Option } from 'commander';
+import { Command } from 'commander';
 import {
   commandAction,
   withClusterConnectionOptions,
@@ -16,14 +16,8 @@ import { EXIT_CODES, usageError, type ExitCode } from '../exit-codes.ts';
 const GIVEN_MAX = 32;
 
 interface DoctorOptions {
-  readonly broker?: readonly string[];
   readonly strict?: boolean;
 }
-
-const collect = (value: string, before: readonly string[] = []): readonly string[] => [
-  ...before,
-  ...value.split(',').map((address) => address.trim()),
-];
 
 export function doctorCommand(host: ProcessHost): Command {
   return withClusterConnectionOptions(
@@ -35,18 +29,12 @@ export function doctorCommand(host: ProcessHost): Command {
           'name servers do not answer, the process may end later.',
       )
       .option('--strict', 'exit with 1 for a warning too')
-      // The old name of --bootstrap.
-      .addOption(new Option('--broker <host:port>').argParser(collect).hideHelp())
-      .hook('preAction', (command) => {
-        const { broker } = command.opts<DoctorOptions>();
-        if (broker) command.setOptionValueWithSource('bootstrap', broker.join(','), 'cli');
-      })
       .action(commandAction(host, doctor)),
   );
 }
 
 async function doctor(context: CommandContext, options: DoctorOptions): Promise<ExitCode> {
-  const given = [...new Set(options.broker ?? context.bootstrap)];
+  const given = [...new Set(context.bootstrap)];
   const wrong = given.find((address) => parseHostPort(address) === undefined);
   if (wrong !== undefined) {
     throw usageError(`"${wrong}" is not a valid broker address; use --bootstrap host:port`);

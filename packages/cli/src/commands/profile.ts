@@ -5,7 +5,6 @@ import { errorMessageOf } from '@relevo/base/errors';
 import { closestSpelling } from '@relevo/base/closest-spelling';
 import {
   commandAction,
-  bootstrapFromEnvironment,
   withOutputOptions,
   type CommandContext,
   type ProcessHost,
@@ -86,11 +85,11 @@ function overrides({ env }: ProcessHost, current: string | undefined): readonly 
   if (named !== undefined && named !== current) {
     lines.push(`RELEVO_PROFILE is set: commands use profile ${named} until you unset it`);
   }
-  const variable = bootstrapFromEnvironment(env);
+  const variable = env['RELEVO_BOOTSTRAP'];
   const hasAddress = name !== undefined && profiles[name]?.['bootstrap'] !== undefined;
   if (variable !== undefined && hasAddress) {
     lines.push(
-      `${variable.name} is set: commands connect to ${variable.value}, not to the address of profile ${name}; ` +
+      `RELEVO_BOOTSTRAP is set: commands connect to ${variable}, not to the address of profile ${name}; ` +
         `unset it, or use --profile ${name}`,
     );
   }

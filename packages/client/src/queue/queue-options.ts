@@ -27,14 +27,6 @@ import type { Job } from './job.ts';
 export interface QueueSettings extends Pick<HandlingOptions, 'by' | 'retry' | 'deadLetterTopic'> {
   /** Where the queue starts in a partition that it has not read before. Default: earliest. */
   readonly from?: 'earliest' | 'latest';
-  /** The older name of `retry.attempts`. */
-  readonly attempts?: number;
-  /** The older name of `retry.initialMs`. */
-  readonly backoffMs?: number;
-  /** The older name of `retry.maxMs`. */
-  readonly backoffMaxMs?: number;
-  /** The older name of `by`. */
-  readonly ordering?: 'none' | 'key';
   /** How long a worker holds a job without renewing it, 100 ms to 12 hours. Default: 30,000. */
   readonly lockMs?: number;
   /** With `read_committed`, jobs of open and aborted transactions are not delivered. Default for a new queue: read_committed. */
@@ -75,9 +67,6 @@ export interface QueueOptions<Key, Value>
   /** Aborting this signal closes the worker. Its for-await loop or `run` then fails with ABORTED. */
   readonly signal?: AbortSignal;
 }
-
-/** The job is accepted when the handler returns, and released when it throws, unless the handler has acknowledged it. */
-export type JobHandler<Key, Value> = (job: Job<Key, Value>) => unknown;
 
 export interface QueueRunOptions<Key, Value> {
   /** Called once for each job that this worker has accepted, when the cluster has confirmed that. `result` is what was stored. It is not awaited. */
@@ -139,11 +128,7 @@ export const QUEUE_SETTING_NAMES: OptionNames<QueueSettings> = {
   from: true,
   by: true,
   retry: true,
-  attempts: true,
-  backoffMs: true,
-  backoffMaxMs: true,
   deadLetterTopic: true,
-  ordering: true,
   lockMs: true,
   isolation: true,
   resultRetentionMs: true,
@@ -217,15 +202,13 @@ function clusterSettings(
     'rateLimit.perMs': rateLimit?.perMs,
   };
   const add = <Name extends keyof typeof values>(
-    names: readonly Name[],
+    name: Name,
     setting: string,
     check: (name: string, value: NonNullable<(typeof values)[Name]>) => string | number,
   ): void => {
-    for (const name of names) {
-      optionNames.set(setting, name);
-      const value = values[name];
-      if (value !== undefined) settings.set(setting, String(check(name, value)));
-    }
+    optionNames.set(setting, name);
+    const value = values[name];
+    if (value !== undefined) settings.set(setting, String(check(name, value)));
   };
   const between = (min: number, max: number) => (name: string, value: number) =>
     checkedInteger(name, value, min, max);
@@ -233,29 +216,25 @@ function clusterSettings(
     (...allowed: string[]) =>
     (name: string, value: string) =>
       checkedChoice(name, value, allowed);
-  add(['from'], 'share.auto.offset.reset', among('earliest', 'latest'));
-  add(['attempts', 'retry.attempts'], 'share.delivery.count.limit', between(1, 1000));
-  add(['backoffMs', 'retry.initialMs'], 'share.retry.backoff.ms', between(0, JOB_DELAY_MAX_MS));
-  add(['backoffMaxMs', 'retry.maxMs'], 'share.retry.backoff.max.ms', between(0, JOB_DELAY_MAX_MS));
-  add(['retry.jitter'], 'share.retry.backoff.jitter', (_, part) => part);
-  add(['deadLetterTopic'], 'errors.deadletterqueue.topic.name', checkedString);
-  add(['ordering', 'by'], 'share.ordering', among('none', 'key'));
-  add(['lockMs'], 'share.record.lock.duration.ms', between(100, LOCK_MAX_MS));
-  add(['isolation'], 'share.isolation.level', among('read_uncommitted', 'read_committed'));
-  add(['resultRetentionMs'], 'share.result.retention.ms', between(0, JOB_DELAY_MAX_MS));
-  add(['rateLimit.max'], 'share.rate.limit.max', between(0, 1_000_000_000));
-  add(['rateLimit.perMs'], 'share.rate.limit.per.ms', between(1, DAY_MS));
+  add('from', 'share.auto.offset.reset', among('earliest', 'latest'));
+  add('retry.attempts', 'share.delivery.count.limit', between(1, 1000));
+  add('retry.initialMs', 'share.retry.backoff.ms', between(0, JOB_DELAY_MAX_MS));
+  add('retry.maxMs', 'share.retry.backoff.max.ms', between(0, JOB_DELAY_MAX_MS));
+  add('retry.jitter', 'share.retry.backoff.jitter', (_, part) => part);
+  add('deadLetterTopic', 'errors.deadletterqueue.topic.name', checkedString);
+  add('by', 'share.ordering', among('none', 'key'));
+  add('lockMs', 'share.record.lock.duration.ms', between(100, LOCK_MAX_MS));
+  add('isolation', 'share.isolation.level', among('read_uncommitted', 'read_committed'));
+  add('resultRetentionMs', 'share.result.retention.ms', between(0, JOB_DELAY_MAX_MS));
+  add('rateLimit.max', 'share.rate.limit.max', between(0, 1_000_000_000));
+  add('rateLimit.perMs', 'share.rate.limit.per.ms', between(1, DAY_MS));
   return { settings, optionNames };
 }
 
-/** Validates the arguments of `run`, and converts `run(handler, more)` to one options object. */
-export function jobRunOptions<Key, Value>(
-  first: AnyJobRunOptions<Key, Value> | JobHandler<Key, Value>,
-  more: QueueRunOptions<Key, Value>,
-): AnyJobRunOptions<Key, Value> {
-  checkOptionNames('call of run', more, CALLBACK_NAMES);
-  const options: AnyJobRunOptions<Key, Value> =
-    typeof first === 'function' ? { ...more, handler: (job) => first(job) } : first;
+/** Validates the options of `run`. Throws INVALID_ARGUMENT. */
+export function checkJobRunOptions<Key, Value>(options: AnyJobRunOptions<Key, Value>): void {
+  if (typeof options === 'function')
+    throw invalidArgument('the argument of run', 'an object: run({ handler })', options);
   if (typeof options === 'object')
     checkOptionNames("worker's run", options, {
       handler: true,
@@ -264,13 +243,12 @@ export function jobRunOptions<Key, Value>(
       ...CALLBACK_NAMES,
     });
   if (typeof options?.handler !== 'function')
-    throw invalidArgument('the handler', 'a function', options?.handler ?? first);
+    throw invalidArgument('the handler', 'a function', options?.handler ?? options);
   checkOptionalObjectHasMethods('result', options.result, ['serialize']);
   checkFunction('onCompleted', options.onCompleted);
   checkFunction('onFailed', options.onFailed);
   checkFunction('onAccepted', options.onAccepted);
   checkFunction('onError', options.onError);
-  return options;
 }
 
 /** Adds the options of `run`, which take precedence. Throws INVALID_ARGUMENT. */

@@ -51,10 +51,13 @@ import {
 } from './job.ts';
 import type { JobAttemptEnding, Job, DeliveredJobDeps } from './job.ts';
 import { QueueMembership } from './queue-membership.ts';
-import { jobRunOptions, workerSettingsWithRunOptions, workerSettings } from './queue-options.ts';
+import {
+  checkJobRunOptions,
+  workerSettingsWithRunOptions,
+  workerSettings,
+} from './queue-options.ts';
 import type {
   AnyJobRunOptions,
-  JobHandler,
   JobRunOptions,
   QueueOptions,
   QueueRunOptions,
@@ -185,13 +188,8 @@ export class Queue<Key = DefaultData, Value = DefaultData> {
    * stored. Resolves when the worker is closed. Rejects if it cannot join, for example with UNKNOWN_TOPIC_OR_PARTITION.
    */
   run(options: JobRunOptions<Key, Value>): Promise<void>;
-  /** The legacy call style, in which options such as `concurrency` are passed to `relevo.queue`. */
-  run(handler: JobHandler<Key, Value>, options?: QueueRunOptions<Key, Value>): Promise<void>;
-  async run(
-    first: AnyJobRunOptions<Key, Value> | JobHandler<Key, Value>,
-    more: QueueRunOptions<Key, Value> = {},
-  ): Promise<void> {
-    const options = jobRunOptions(first, more);
+  async run(options: AnyJobRunOptions<Key, Value>): Promise<void> {
+    checkJobRunOptions(options);
     const settings = workerSettingsWithRunOptions(this.#settings, options);
     this.#begin();
     this.#settings = settings;

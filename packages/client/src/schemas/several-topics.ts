@@ -67,10 +67,6 @@ export interface TopicsQueue<From extends Topic> extends Queue<TopicKey<From>, T
       NoInfer<TakingJobs<ResultRunOptions<unknown, unknown, Result>, From>>,
   ): Promise<void>;
   run(options: TakingJobs<JobRunOptions<unknown, unknown>, From>): Promise<void>;
-  run(
-    handler: (job: JobOf<From>) => unknown,
-    options?: TakingJobs<QueueRunOptions<unknown, unknown>, From>,
-  ): Promise<void>;
 }
 
 export type TopicsHandler<From extends Topic, OutKey, OutValue> = (

@@ -23,8 +23,8 @@ const READERS = [
     return { reader, ended: reader.run({ handler: ({ value }) => work('group', value) }) };
   },
   (relevo: Relevo, work: Work) => {
-    const reader = relevo.queue({ ...inputOf('queue'), attempts: 100, backoffMs: 100 });
-    return { reader, ended: reader.run(({ value }) => work('queue', value)) };
+    const reader = relevo.queue({ ...inputOf('queue'), retry: { attempts: 100, initialMs: 100 } });
+    return { reader, ended: reader.run({ handler: ({ value }) => work('queue', value) }) };
   },
   (relevo: Relevo, work: Work) => {
     const reader = relevo.processor({

@@ -10,7 +10,7 @@ const INPUT = { group: 'crew', topics: ['jobs'], from: 'earliest' } as const;
 type Run = (relevo: Relevo, handler: () => Promise<void>) => Promise<void>;
 const READERS: Record<string, Run> = {
   consumer: (relevo, handler) => relevo.consumer(INPUT).run({ handler }),
-  worker: (relevo, handler) => relevo.queue(INPUT).run(handler),
+  worker: (relevo, handler) => relevo.queue(INPUT).run({ handler }),
   processor: (relevo, handler) => relevo.processor({ ...INPUT, handler }).run(),
 };
 
@@ -177,11 +177,13 @@ test(
   queueScenario(async (scene) => {
     const { relevo } = await watchedClient(scene.world, scene.cluster.addresses);
     await scene.write(1);
-    await relevo.queue(INPUT).run(async (job) => {
-      void relevo.close({ timeoutMs: 20_000 });
-      await job.accept('result');
-      await scene.world.sleep(2_000);
-      await relevo.producer().send({ topic: 'failed', value: 'done' });
+    await relevo.queue(INPUT).run({
+      handler: async (job) => {
+        void relevo.close({ timeoutMs: 20_000 });
+        await job.accept('result');
+        await scene.world.sleep(2_000);
+        await relevo.producer().send({ topic: 'failed', value: 'done' });
+      },
     });
     expect(await valuesIn(scene.client, 'failed')).toEqual(['done']);
   }),
@@ -192,7 +194,9 @@ test(
   queueScenario(async (scene) => {
     const { relevo } = await watchedClient(scene.world, scene.cluster.addresses);
     await scene.write(1);
-    const running = relevo.queue(INPUT).run((job) => job.accept().then(() => relevo.close()));
+    const running = relevo
+      .queue(INPUT)
+      .run({ handler: (job) => job.accept().then(() => relevo.close()) });
     await expect(scene.world.within('run', 10_000, running)).resolves.toBeUndefined();
   }),
 );

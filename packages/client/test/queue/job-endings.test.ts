@@ -7,7 +7,7 @@ test(
   'postponing costs no attempt, and keeps the order of a key',
   queueScenario(async (scene) => {
     await scene.write(8);
-    const worker = await scene.worker('a', { attempts: 1, ordering: 'key', concurrency: 4 });
+    const worker = await scene.worker('a', { retry: { attempts: 1 }, by: 'key', concurrency: 4 });
     scene.work(worker, (job) => scene.started.length <= 24 && job.postpone({ delayMs: 100 }));
     await scene.untilStarted(32);
     const ofKey = scene.started.filter(({ job }) => job.key === 'k0');
@@ -42,7 +42,7 @@ test(
     async (scene) => {
       const lines = scene.world.recordLines();
       await scene.write(3);
-      const { next } = await scene.worker('a', { attempts: 1, lockMs: 500 });
+      const { next } = await scene.worker('a', { retry: { attempts: 1 }, lockMs: 500 });
       await (await next()).release({ delayMs: 10 });
       await (await next()).reject('no such user');
       const { topic, partition, offset } = await next();
@@ -108,10 +108,10 @@ test.for([
         .producer()
         .send(upTo(2).map(() => ({ topic: 'jobs', key: 'k', value: '' })));
       const worker = await scene.worker('a', {
-        ordering: 'key',
+        by: 'key',
         concurrency: 2,
         lockMs: 500,
-        attempts: 1,
+        retry: { attempts: 1 },
       });
       scene.work(worker, async (job) => {
         await worker.sleep(1000);

@@ -75,7 +75,7 @@ test.for<[string, (job: TextJob, worker: Worker) => unknown, string[], string]>(
 ])('a job whose handler %s is reported at most once', ([, handle, expected, released]) =>
   queueScenario(async (scene) => {
     await scene.write(1);
-    const worker = await scene.worker('a', { attempts: 2 });
+    const worker = await scene.worker('a', { retry: { attempts: 2 } });
     const calls: string[] = [];
     const reports = reportsOf(scene, worker, {
       handler: (job: TextJob) => handle(job, worker),
@@ -108,7 +108,7 @@ test.for<[string, number, string[]]>([
 ])('a worker that %s in attempt 1 of %i reports what became of the job', ([how, attempts, told]) =>
   queueScenario(async (scene) => {
     await scene.write(1);
-    const worker = await scene.worker('a', { attempts });
+    const worker = await scene.worker('a', { retry: { attempts } });
     const reasons: unknown[] = [];
     const reports = reportsOf(scene, worker, {
       handler: async ({ signal }: TextJob) => {
@@ -136,7 +136,7 @@ test.for<[number, number, string[]]>([
 ])('a limit that goes from %i to %i attempts while a job runs counts', ([attempts, then, told]) =>
   queueScenario(async (scene) => {
     await scene.write(1);
-    const reports = reportsOf(scene, await scene.worker('a', { attempts }), {
+    const reports = reportsOf(scene, await scene.worker('a', { retry: { attempts } }), {
       handler: async () => {
         await scene.queues.alter({ group: 'crew', set: { 'share.delivery.count.limit': then } });
         fail();
@@ -151,7 +151,7 @@ test(
   'a job that fails while it is being cancelled is reported only if it counts as failed',
   queueScenario(async (scene) => {
     const receipts = await scene.write(24);
-    const worker = await scene.worker('a', { attempts: 1 });
+    const worker = await scene.worker('a', { retry: { attempts: 1 } });
     const failed: string[] = [];
     reportsOf(scene, worker, {
       handler: async (job: TextJob) => {

@@ -7,7 +7,7 @@ import type { QueueWorld } from './queue-world.ts';
 async function holdKey(scene: QueueWorld) {
   const records = ['1', '2'].map((value) => ({ topic: 'jobs', partition: 0, key: 'k', value }));
   await scene.client.producer().send(records);
-  const holder = await scene.worker('a', { ordering: 'key' });
+  const holder = await scene.worker('a', { by: 'key' });
   const held = await holder.next();
   const other = await scene.worker('b');
   const { partitions } = await scene.client.admin.describeTopic('jobs');

@@ -74,7 +74,7 @@ test.for(
     const id = await gather(scene, name.includes('controller'));
     await scene.write(12);
     for (const each of ['a', 'b']) {
-      const worker = await scene.worker(each, { concurrency: 12, ordering });
+      const worker = await scene.worker(each, { concurrency: 12, by: ordering });
       scene.work(worker, () => worker.sleep(20_000));
     }
     await scene.world.sleep(2000);
@@ -131,7 +131,7 @@ test.for(['none', 'key'] as const)(
     queueScenario(async (scene) => {
       const host = scene.cluster.hosts[await gather(scene)];
       await scene.write(1);
-      const job = await (await scene.worker('a', { ordering })).next();
+      const job = await (await scene.worker('a', { by: ordering })).next();
       scene.world.network.setBlocked(host, 'a', true);
       scene.world.network.breakConnections('a', host);
       const again = await (await scene.worker('b')).next();
@@ -278,7 +278,7 @@ test(
     const receipts = await scene.client
       .producer()
       .send(upTo(3).map(() => ({ topic: 'jobs', partition: 0, key: 'k', value: '' })));
-    const { next } = await scene.worker('a', { ordering: 'key' });
+    const { next } = await scene.worker('a', { by: 'key' });
     await (await next()).postpone({ delayMs: 5000 });
     await scene.queues.cancel('crew', receipts[1]);
     await kill(scene, id);
@@ -312,7 +312,7 @@ test(
   queueScenario(async (scene) => {
     const id = await gather(scene);
     await scene.write(1);
-    const worker = await scene.worker('a', { ordering: 'key' });
+    const worker = await scene.worker('a', { by: 'key' });
     const job = await worker.next();
     const next = (await scene.worker('b')).next();
     await leadAt(scene, id + 1);
@@ -393,7 +393,7 @@ test.for(
   ([downMs, ordering]) =>
     queueScenario(async (scene) => {
       await scene.write(2);
-      const worker = await scene.worker('a', { concurrency: 4, ordering });
+      const worker = await scene.worker('a', { concurrency: 4, by: ordering });
       scene.work(worker, () => worker.sleep(8000));
       await scene.untilStarted(2);
       await kill(scene, 0);
@@ -421,7 +421,7 @@ test(
     await scene.write(1);
     const reports: string[] = [];
     const run = async (name: string, workMs: number) => {
-      const worker = await scene.worker(name, { attempts: 1 });
+      const worker = await scene.worker(name, { retry: { attempts: 1 } });
       void worker.queue.run({
         handler: async (job) => {
           reports.push(`${name} starts`);

@@ -79,9 +79,11 @@ export class QueueWorld {
 
   work({ name, queue }: Worker, handler: (job: TextJob) => unknown = () => undefined): void {
     queue
-      .run((job) => {
-        this.started.push({ by: name, job, atMs: this.world.nowMs });
-        return handler(job);
+      .run({
+        handler: (job) => {
+          this.started.push({ by: name, job, atMs: this.world.nowMs });
+          return handler(job);
+        },
       })
       .catch((error: Error) => this.world.fail(error));
   }

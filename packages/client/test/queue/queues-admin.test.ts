@@ -36,7 +36,10 @@ test(
     await scene.write(10);
     let isBroken = true;
     scene.work(
-      await scene.worker('a', { attempts: 2, backoffMs: 100, deadLetterTopic: 'failed' }),
+      await scene.worker('a', {
+        retry: { attempts: 2, initialMs: 100 },
+        deadLetterTopic: 'failed',
+      }),
       () => {
         if (isBroken) throw new Error('the printer is on fire');
       },
@@ -135,7 +138,7 @@ test.each([
 ])('a handler that throws %j leaves a readable error', (thrown, error) =>
   queueScenario(async (scene) => {
     const receipt = await scene.client.producer().send({ topic: 'jobs', value: 'print' });
-    scene.work(await scene.worker('a', { attempts: 1 }), () => Promise.reject(thrown));
+    scene.work(await scene.worker('a', { retry: { attempts: 1 } }), () => Promise.reject(thrown));
     expect(await scene.queues.waitForJob('crew', receipt)).toMatchObject({ error });
   })(),
 );

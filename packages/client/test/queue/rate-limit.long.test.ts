@@ -193,7 +193,7 @@ test(
       await scene.worker('a', {
         topics: ['failed'],
         concurrency: 50,
-        attempts: 1,
+        retry: { attempts: 1 },
         ...perSecond(1),
       }),
     );

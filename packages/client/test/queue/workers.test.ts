@@ -91,10 +91,10 @@ describe('sharing jobs', () => {
       const logger = { warn, debug: other, info: other, error: other, child: () => logger };
       const topics = ['urgent', 'jobs'];
       await scene.client.admin.createTopic({ topic: 'urgent' });
-      await scene.worker('a', { ordering: 'key' }, { logger });
+      await scene.worker('a', { by: 'key' }, { logger });
       await scene.worker('b', { topics }, { logger });
       expect(warn).not.toHaveBeenCalled();
-      await scene.worker('c', { topics, ordering: 'key' }, { logger });
+      await scene.worker('c', { topics, by: 'key' }, { logger });
       expect(warn.mock.calls).toEqual([
         [expect.stringContaining('within each topic'), { group: 'crew', topics }],
       ]);
@@ -105,7 +105,7 @@ describe('sharing jobs', () => {
     'jobs with one key run one after another, also if one fails',
     queueScenario(async (scene) => {
       await scene.write(40);
-      const worker = await scene.worker('a', { ordering: 'key', concurrency: 8 });
+      const worker = await scene.worker('a', { by: 'key', concurrency: 8 });
       const done: number[] = [];
       scene.work(worker, async ({ value, attempt }) => {
         await worker.sleep(40 - Number(value));
@@ -289,14 +289,14 @@ describe('locks', () => {
       const worker = await scene.worker('a', { concurrency: 4 });
       const confirmed = new Set<unknown>();
       const seen = new Set<unknown>();
-      const running = worker.queue.run(
-        ({ value }) => {
+      const running = worker.queue.run({
+        handler: ({ value }) => {
           if (confirmed.has(value)) scene.world.fail(new Error(`${value} came again`));
           seen.add(value);
           return worker.sleep(10);
         },
-        { onAccepted: ({ value }, error) => error ?? confirmed.add(value) },
-      );
+        onAccepted: ({ value }, error) => error ?? confirmed.add(value),
+      });
       await scene.world.until('some are done', () => confirmed.size > 100, 30_000);
       const { partitions } = await scene.client.admin.describeTopic('jobs');
       await scene.cluster.process(partitions[0]?.leader ?? -1).kill({ unsynced: 'keep' });
@@ -320,7 +320,8 @@ describe('locks', () => {
       await scene.write(600);
       const worker = await scene.worker('a', { concurrency: 8 });
       const outcomes: unknown[] = [];
-      const running = worker.queue.run(() => worker.sleep(100), {
+      const running = worker.queue.run({
+        handler: () => worker.sleep(100),
         onAccepted: (_, error) => outcomes.push(error?.message),
       });
       await scene.world.until('some are done', () => outcomes.length > 20, 30_000);
@@ -367,9 +368,11 @@ describe('bad input', () => {
     'a worker with wrong options fails, and creates no queue',
     queueScenario(async ({ client, queues }) => {
       const run = async (options: object): Promise<void> =>
-        client.queue({ group: 'crew', topics: ['jobs'], ...options }).run(() => undefined);
+        client
+          .queue({ group: 'crew', topics: ['jobs'], ...options })
+          .run({ handler: () => undefined });
       await expect(run({ concurency: 2 })).rejects.toThrow('did you mean "concurrency"?');
-      expect(await outcomeOf(run({ attempts: 0 }))).toBe('INVALID_ARGUMENT');
+      expect(await outcomeOf(run({ retry: { attempts: 0 } }))).toBe('INVALID_ARGUMENT');
       expect(await outcomeOf(run({ topics: ['job'] }))).toBe('UNKNOWN_TOPIC_OR_PARTITION');
       expect(await outcomeOf(run({ deadLetterTopic: 'none' }))).toBe('UNKNOWN_TOPIC_OR_PARTITION');
       expect(await outcomeOf(run({ deadLetterTopic: 'jobs' }))).toBe('INVALID_CONFIG');

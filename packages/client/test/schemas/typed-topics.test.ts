@@ -187,7 +187,9 @@ function startReaders(relevo: Relevo, topic: Topic, handle: (record: object) => 
     relevo
       .consumer({ group: 'a', topics, from, onInvalidRecord: { deadLetterTopic } })
       .run({ handler: handle, deadLetterTopic, retry }),
-    relevo.queue({ group: 'b', topics, deadLetterTopic, attempts: 1, lockMs: 3000 }).run(handle),
+    relevo
+      .queue({ group: 'b', topics, deadLetterTopic, retry: { attempts: 1 }, lockMs: 3000 })
+      .run({ handler: handle }),
     relevo
       .processor({ group: 'c', topics, from: 'earliest', deadLetterTopic, retry, handler: handle })
       .run(),

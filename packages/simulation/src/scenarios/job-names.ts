@@ -109,12 +109,14 @@ class JobNameWorkload {
     const worker = await bootSimulatedClient(world, 'worker', cluster.addresses);
     worker
       .queue({ group: QUEUE, topics: [DEFAULT_WORKLOAD_TOPIC] })
-      .run(async (job) => {
-        const value = String(job.value);
-        if (!value.startsWith(`${job.jobId} now`))
-          world.fail(new Error(`"${value}" has run, with the name ${job.jobId} (H4)`));
-        if (job.origin.endsWith(`:${job.offset}`)) await job.reject('it needs a retry');
-        else await job.accept(value);
+      .run({
+        handler: async (job) => {
+          const value = String(job.value);
+          if (!value.startsWith(`${job.jobId} now`))
+            world.fail(new Error(`"${value}" has run, with the name ${job.jobId} (H4)`));
+          if (job.origin.endsWith(`:${job.offset}`)) await job.reject('it needs a retry');
+          else await job.accept(value);
+        },
       })
       .catch((error: unknown) => world.fail(error));
     await this.#send(client, 'first', { isDue: true });

@@ -28,7 +28,7 @@ function work(
 ) {
   const done: number[] = [];
   const queue = relevo.queue({ group: topic, topics: [topic], ...more });
-  void queue.run(({ value }) => void done.push(Number(String(value))));
+  void queue.run({ handler: ({ value }) => void done.push(Number(String(value))) });
   return done;
 }
 
@@ -38,7 +38,7 @@ test('a queue that waits for the store holds up no other, and spends no attempt'
     await oldAndLive(stage, 4);
     const live = work(stage, 'live');
     store.intercept(() => ({ effectMs: 0, answerMs: 5000 }));
-    const old = work(stage, 'old', { attempts: 1, ordering: 'key' });
+    const old = work(stage, 'old', { retry: { attempts: 1 }, by: 'key' });
     await world.sleep(3000);
     await stage.write('live', 0, 1);
     await world.until('the live job', () => live.length === 1, 500);

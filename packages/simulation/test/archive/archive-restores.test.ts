@@ -177,7 +177,7 @@ test('groups and queues come back with their offsets, but without members', () =
     await old.write('t', 0, 5);
     const options = { group: 'g', topics: [/^t$/], from: 'earliest', instanceId: 'a' } as const;
     void old.relevo.consumer(options).run({ handler: () => undefined });
-    void old.relevo.queue({ group: 'q', topics: ['t'] }).run(() => undefined);
+    void old.relevo.queue({ group: 'q', topics: ['t'] }).run({ handler: () => undefined });
     await old.world.sleep(8000);
     await old.backups.create();
     const counts = async ({ admin }: Stage) => [
@@ -203,7 +203,7 @@ test('failed and deleted jobs come back as such, also without their errors', () 
     await old.admin.deleteRecords({ topic: 't', before: 1 });
     void old.relevo
       .queue({ group: 'q', topics: ['t'], resultRetentionMs: 0 })
-      .run((job) => (job.offset === 1 ? job.reject() : undefined));
+      .run({ handler: (job) => (job.offset === 1 ? job.reject() : undefined) });
     await old.world.sleep(8000);
     await old.backups.create();
     const fresh = await old.another('second', 1);

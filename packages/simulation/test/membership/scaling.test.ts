@@ -48,7 +48,7 @@ test('no call of the SDK fails while all brokers are replaced, and nothing is lo
     const queue = client.queue({ group: 'workers', topics: [topic] });
     const running = Promise.all([
       group.run({ handler: ({ value }) => void read.push(text(value)) }),
-      queue.run(({ value }) => void worked.add(text(value))),
+      queue.run({ handler: ({ value }) => void worked.add(text(value)) }),
     ]);
     const producer = client.producer();
     const stop = repeatUntilStopped(async () => {

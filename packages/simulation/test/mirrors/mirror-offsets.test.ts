@@ -28,7 +28,7 @@ test('a group that cannot be copied holds up the promotion, but no other group',
     await source.create(topic, {});
     await target.create('jobs', {});
     const queue = target.relevo.queue({ group: 'mailer', topics: ['jobs'] });
-    const working = queue.run(() => undefined);
+    const working = queue.run({ handler: () => undefined });
     for (const group of ['billing', 'mailer']) await commit(source, group, 0);
     await world.sleep(1000);
     expect((await stage.create()).warnings.join()).toMatch(/also exist here.*mailer/);

@@ -17,7 +17,7 @@ function work(relevo) {
   const seen: number[] = [];
   relevo
     .queue({ group: 'q', topics: ['t'] })
-    .run(({ value }) => void seen.push(Number(String(value))))
+    .run({ handler: ({ value }) => void seen.push(Number(String(value))) })
     .catch(() => undefined);
   return seen;
 }

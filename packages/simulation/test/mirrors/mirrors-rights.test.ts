@@ -43,7 +43,7 @@ async function work({ relevo, world }) {
     handler: into(group),
   });
   const worker = relevo.queue({ group: 'q', topics: ['t'] });
-  const running = [processor.run(), worker.run(into(queue))];
+  const running = [processor.run(), worker.run({ handler: into(queue) })];
   await world.sleep(8000);
   await Promise.all([processor.close(), worker.close(), ...running]);
   return { group, queue };

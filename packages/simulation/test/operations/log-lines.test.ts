@@ -23,8 +23,10 @@ async function startLoad({ world, relevo, admin }: Stage) {
         counts.read++;
       },
     }),
-    queue.run(() => {
-      counts.worked++;
+    queue.run({
+      handler: () => {
+        counts.worked++;
+      },
     }),
   ];
   const ending = new AbortController();

@@ -257,7 +257,7 @@ test('the coordinators of queues report on a quiet partition only when its reten
       const [{ topicId }] = replicas(stage);
       const reported = reportedTopics(stage);
       await stage.create('jobs', {});
-      void stage.relevo.queue({ group: 'q', topics: ['jobs'] }).run(() => undefined);
+      void stage.relevo.queue({ group: 'q', topics: ['jobs'] }).run({ handler: () => undefined });
       await staysQuiet(stage, 16_000);
       expect(reported).not.toContain(topicId);
       await emptied(stage);
@@ -277,7 +277,7 @@ test('a leader that names no partitions, as older versions do, gets reports on a
       wanted: [],
     });
     await stage.create('jobs', {});
-    void stage.relevo.queue({ group: 'q', topics: ['jobs'] }).run(() => undefined);
+    void stage.relevo.queue({ group: 'q', topics: ['jobs'] }).run({ handler: () => undefined });
     await staysQuiet(stage, 8_000);
     expect(reported).toContain(replicas(stage)[0].topicId);
   }));

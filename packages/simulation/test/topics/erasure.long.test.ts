@@ -314,7 +314,7 @@ test('a delayed job is held past its retention, but not past the deadline', () =
     const { relevo, world } = stage;
     await stage.create('t', { 'retention.ms': 5000 });
     let isDone = false;
-    void relevo.queue({ group: 'q', topics: ['t'] }).run(() => void (isDone = true));
+    void relevo.queue({ group: 'q', topics: ['t'] }).run({ handler: () => void (isDone = true) });
     await world.sleep(8000);
     await stage.write('t', 0, 1, secret('t', { deliverAt: (await nowMs(stage)) + 25_000 }));
     await world.sleep(9000);
@@ -365,7 +365,9 @@ test.each(['without', 'with'])(
         const timestamp = (await nowMs(stage)) + LATER_MS;
         const expiry = world.sleep(20_000);
         if (queues === 'with')
-          void stage.relevo.queue({ group: 'q', topics: ['clock'] }).run(() => undefined);
+          void stage.relevo
+            .queue({ group: 'q', topics: ['clock'] })
+            .run({ handler: () => undefined });
         for (const [topic, config] of Object.entries(topics)) {
           await stage.create(topic, config);
           await stage.write(topic, 0, 10, secret(topic, { key: 'k' }));

@@ -99,7 +99,7 @@ async function mqttDevice({ world, cluster }: Rig): Promise<Send> {
 function idleWorkers({ world, relevo }: Rig): Promise<unknown> {
   return times(30, (at) => {
     const queue = relevo.queue({ group: `q${at % 10}`, topics: ['t'] });
-    queue.run(() => undefined).catch((error: unknown) => world.fail(error));
+    queue.run({ handler: () => undefined }).catch((error: unknown) => world.fail(error));
     return queue.start();
   });
 }
@@ -136,7 +136,7 @@ export const LOADS: readonly Load[] = [
     name: 'jobs',
     records: 100,
     start: (rig) =>
-      handled(rig, (handler) => rig.relevo.queue({ group: 'q', topics: ['t'] }).run(handler)),
+      handled(rig, (handler) => rig.relevo.queue({ group: 'q', topics: ['t'] }).run({ handler })),
   },
   { name: 'a Kafka producer', records: 200, start: kafkaProducer },
   { name: 'an MQTT device with QoS 1', records: 200, start: mqttDevice },

@@ -21,8 +21,8 @@ function answered(job: object, error?: RelevoError): void {
 
 const relevo = await Relevo.connect({ bootstrap, logLevel: 'warn' });
 console.log('ready');
-await relevo.queue({ group, topics: [topic] }).run(
-  async (job) => {
+await relevo.queue({ group, topics: [topic] }).run({
+  handler: async (job) => {
     const startMs = clockMs();
     const [id, failures, ending] = String(job.value).split(' ');
     await pause(Number(workMs));
@@ -38,5 +38,5 @@ await relevo.queue({ group, topics: [topic] }).run(
     // Otherwise the return would count as an accept, whose refusal is reported too.
     job.signal.throwIfAborted();
   },
-  { onAccepted: answered },
-);
+  onAccepted: answered,
+});

@@ -56,7 +56,7 @@ export class Load {
       .run({ handler: ({ value }) => void (this.#writeOf(value).isRead = true) });
     const queue = relevo
       .queue({ ...FROM_THE_START, group: 'workers', concurrency: 100 })
-      .run(({ value }) => void (this.#writeOf(value).isWorked = true));
+      .run({ handler: ({ value }) => void (this.#writeOf(value).isWorked = true) });
     this.#watch({ writing, transaction, group, queue });
   }
 

@@ -39,7 +39,8 @@ export async function runSdkHandlerWorker(actor: QueueActor): Promise<void> {
     accepts.set(job, addJobAcknowledgementToHistory(actor, received.job, decision));
   };
   for await (const queue of workers(actor)) {
-    await queue.run(handler, {
+    await queue.run({
+      handler,
       onAccepted: (job, error) =>
         accepts.get(job)?.(error === undefined ? 'confirmed' : ackOutcomeOfError(error)),
       onError: (_, error) => {
