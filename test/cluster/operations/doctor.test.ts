@@ -159,7 +159,7 @@ test('an advertised name that does not resolve', async () => {
   const diagnosis = await doctor(at('lost', 1));
   expect(diagnosis).toMatchObject({ exitCode: 1, verdict: 'fail' });
   const failed = diagnosis.checks.filter(({ status }) => status !== 'ok');
-  expect(failed).toHaveLength(2);
+  expect(failed, diagnosis.text).toHaveLength(2);
   expect(failed[0]).toMatchObject({
     check: 'advertised',
     subject: 'broker 3 at broker-3.invalid:9093',
