@@ -1,7 +1,7 @@
 /** Packages that the bundle of scripts/bundle.mjs needs next to it. */
 
 /** Packages with native code. They cannot be bundled, and are loaded by name if they are there. */
-export const NATIVE = [ 'lz4-napi', 'snappy'];
+export const NATIVE = ['lz4-napi', 'snappy'];
 
 /** Packages that read .proto files from their own directory. */
 const WITH_PROTO_FILES = ['@grpc/reflection', 'grpc-health-check'];

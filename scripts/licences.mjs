@@ -17,7 +17,7 @@ const NOTICES_IN_CODE = {
 };
 
 /** Libraries that contain compiled code of another project without its notice, which is in notices/. */
-const NOTICES_HERE = {  hysnappy: 'snappy' };
+const NOTICES_HERE = { hysnappy: 'snappy' };
 
 /** The licences of all libraries in a bundle, which require that their text comes with it. */
 export function licencesOf(inputs) {

@@ -85,7 +85,7 @@ const driver = {
   work(topic, concurrency, onDone) {
     const queue = relevo.queue({ group: topic, topics: [topic], concurrency });
     const onAccepted = (job, error) => error ?? onDone(Buffer.from(job.value).toString());
-    const running = queue.run({ handler: () => undefined,  onAccepted  });
+    const running = queue.run({ handler: () => undefined, onAccepted });
     return () => Promise.all([queue.close(), running]);
   },
 };

@@ -38,9 +38,10 @@ const transform = (by) =>
 const programs = {
   group: () => relevo.consumer({ ...input, from: 'earliest' }).run({ handler }),
   queue: () =>
-    relevo.queue({ ...input, lockMs: 300_000 }).run({ handler: ({ value }) => void work(value), 
+    relevo.queue({ ...input, lockMs: 300_000 }).run({
+      handler: ({ value }) => void work(value),
       onAccepted: ({ value }, error) => void (error ?? producer.send({ topic, value })),
-     }),
+    }),
   processor: () => transform('partition'),
   'parallel-processor': () => transform('key'),
   stream: async () => {

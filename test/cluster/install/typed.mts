@@ -80,7 +80,9 @@ export async function mistakes(relevo: Relevo): Promise<void> {
     record.value.cents.toString();
   }
   // @ts-expect-error A job has no such field.
-  await relevo.queue({ group: 'mail', topics: [orders] }).run({ handler: (job) => job.value.total });
+  await relevo
+    .queue({ group: 'mail', topics: [orders] })
+    .run({ handler: (job) => job.value.total });
   relevo.processor({
     group: 'copies',
     topics: [orders],

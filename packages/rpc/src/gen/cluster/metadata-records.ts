@@ -3816,8 +3816,8 @@ function readActor(decoder: Decoder, end: number): Actor {
 }
 
 /**
- * The cluster's place in the store. Another generation than before drops all pointers and points. This record and the
- * next two need metadata.version 13; packages/controller/src/parts/archive.ts explains their fields.
+ * The cluster's place in the store. Another generation than before drops all pointers and points.
+ * packages/controller/src/parts/archive.ts explains the fields of this record and the next two.
  */
 export interface ArchiveChange {
   readonly generation: string;
