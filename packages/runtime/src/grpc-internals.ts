@@ -8,20 +8,22 @@ import type { Socket } from 'node:net';
 import { CallCredentials, ChannelCredentials } from '@grpc/grpc-js';
 import type { Channel, Server, ServerInterceptingCallInterface } from '@grpc/grpc-js';
 import { assert } from '@relevo/base/assert';
+import { HTTP2_RESETS_BURST, HTTP2_RESETS_PER_SECOND, HTTP2_WINDOW_BYTES } from './grpc-options.ts';
 
 const SAME_LAYOUT = 'this version of @grpc/grpc-js has the internal fields that Relevo needs';
 
 /**
- * Enlarges the flow-control windows of a server, before it is bound. grpc-js only does this for clients, and
- * with HTTP/2's default of 64 KiB uploads are slow.
+ * Raises two limits of a server's HTTP/2 sessions, before it is bound. With the default flow-control window
+ * of 64 KiB, uploads are slow. And the default rate of resets cuts off clients that cancel many calls.
  */
-export function enlargeGrpcFlowControlWindows(server: Server, windowBytes: number): void {
+export function raiseHttp2Limits(server: Server): void {
   const { commonServerOptions } = server as unknown as { commonServerOptions?: ServerOptions };
   assert(commonServerOptions?.maxSessionMemory !== undefined, SAME_LAYOUT);
-  commonServerOptions.settings = {
-    ...commonServerOptions.settings,
-    initialWindowSize: windowBytes,
-  };
+  Object.assign(commonServerOptions, {
+    settings: { ...commonServerOptions.settings, initialWindowSize: HTTP2_WINDOW_BYTES },
+    streamResetBurst: HTTP2_RESETS_BURST,
+    streamResetRate: HTTP2_RESETS_PER_SECOND,
+  });
 }
 
 /**

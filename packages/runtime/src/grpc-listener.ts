@@ -37,7 +37,7 @@ import { AcceptedGrpcConnection } from './grpc-accepted.ts';
 import {
   http2StreamOf,
   watchGrpcServerConnections,
-  enlargeGrpcFlowControlWindows,
+  raiseHttp2Limits,
   disableMessageFraming,
 } from './grpc-internals.ts';
 import {
@@ -160,7 +160,7 @@ export class GrpcListener implements Listener {
   }
 
   async #bind(): Promise<void> {
-    enlargeGrpcFlowControlWindows(this.#server, HTTP2_WINDOW_BYTES);
+    raiseHttp2Limits(this.#server);
     const asked = this.#address;
     const credentials = ServerCredentials.createInsecure();
     const watch = (): void =>

@@ -25,6 +25,12 @@ export const KEEPALIVE_INTERVAL_MS = 10_000;
 export const KEEPALIVE_TIMEOUT_MS = 5000;
 /** If the reset of a stream cannot be sent within this time, the whole connection is closed. */
 export const HTTP2_STREAM_RESET_TIMEOUT_MS = 1000;
+/**
+ * How many calls a peer may cancel on one connection, at once and then per second, before it is cut off.
+ * Each consumer that closes cancels a stream, so nghttp2's defaults of 1,000 and 33 are too low.
+ */
+export const HTTP2_RESETS_BURST = 20_000;
+export const HTTP2_RESETS_PER_SECOND = 5000;
 /** At shutdown, how long a server waits for the errors of cancelled calls to be sent before it disconnects. */
 export const GRPC_CANCEL_FLUSH_MS = 250;
 

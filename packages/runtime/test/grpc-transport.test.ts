@@ -437,6 +437,29 @@ describe('streams', () => {
     expect(ends).toBe(streams.length);
   });
 
+  test('a client that cancels thousands of streams keeps its connection', async () => {
+    const peers = new Set<string>();
+    const channel = await serve(
+      createRpcRoute(echoStream, (stream, { address }) => {
+        peers.add(address);
+        return { onMessage: (text) => void stream.send(text), onEnd: () => undefined };
+      }),
+    );
+    const openAndCancel = () =>
+      new Promise((resolve) => {
+        const stream = channel.open(echoStream, {
+          onMessage: () => stream.cancel(new RpcError('CANCELLED', 'enough')),
+          onEnd: (error) => resolve(error?.message),
+        });
+        stream.send('a');
+      });
+    for (let round = 0; round < 80; round++)
+      expect(new Set(await Promise.all(Array.from({ length: 50 }, openAndCancel)))).toEqual(
+        new Set(['enough']),
+      );
+    expect(peers.size).toBe(1);
+  });
+
   test('a listener can close even if a peer does not react', async () => {
     const listener = await transport.listen(LOCAL, [
       createRpcRoute(echo, (text) => Promise.resolve(text)),

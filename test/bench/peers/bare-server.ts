@@ -9,16 +9,13 @@ import { close, fdatasync, openSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { Server, ServerCredentials, type ServerDuplexStream } from '@grpc/grpc-js';
-import {
-  watchGrpcServerConnections,
-  enlargeGrpcFlowControlWindows,
-} from '@relevo/runtime/grpc-internals';
+import { watchGrpcServerConnections, raiseHttp2Limits } from '@relevo/runtime/grpc-internals';
 import { GRPC_SERVER_OPTIONS, HTTP2_WINDOW_BYTES } from '@relevo/runtime/grpc-options';
 import { PATHS, raw } from '../baseline-wire.ts';
 import { replicate } from './bare-stream.ts';
 
 const server = new Server(GRPC_SERVER_OPTIONS);
-enlargeGrpcFlowControlWindows(server, HTTP2_WINDOW_BYTES);
+raiseHttp2Limits(server);
 server.addService({ serve: { path: PATHS.replicate, ...raw } }, { serve });
 server.bindAsync('127.0.0.1:0', ServerCredentials.createInsecure(), (error, port) => {
   if (error !== null) throw error;
