@@ -8,6 +8,7 @@
  *     others, `30 * * * *`        no tick in the gap          ticks in both passes
  *
  * Croner's own time zones are not used, because some expressions keep it busy for seconds in a gap.
+ * Nor is `Temporal`: it refuses zones that stored schedules may have, such as `SystemV/EST5EDT`.
  */
 import { ApiError, errorMessageOf } from '@relevo/base/errors';
 import { cronDialectWarning } from '@relevo/domain/mistaken-timing';
