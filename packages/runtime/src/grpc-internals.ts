@@ -19,11 +19,12 @@ const SAME_LAYOUT = 'this version of @grpc/grpc-js has the internal fields that 
 export function raiseHttp2Limits(server: Server): void {
   const { commonServerOptions } = server as unknown as { commonServerOptions?: ServerOptions };
   assert(commonServerOptions?.maxSessionMemory !== undefined, SAME_LAYOUT);
-  Object.assign(commonServerOptions, {
-    settings: { ...commonServerOptions.settings, initialWindowSize: HTTP2_WINDOW_BYTES },
-    streamResetBurst: HTTP2_RESETS_BURST,
-    streamResetRate: HTTP2_RESETS_PER_SECOND,
-  });
+  commonServerOptions.settings = {
+    ...commonServerOptions.settings,
+    initialWindowSize: HTTP2_WINDOW_BYTES,
+  };
+  commonServerOptions.streamResetBurst = HTTP2_RESETS_BURST;
+  commonServerOptions.streamResetRate = HTTP2_RESETS_PER_SECOND;
 }
 
 /**
