@@ -13,15 +13,20 @@ export class EncodingError extends Error {
 
 /**
  * Decodes a UTF-8 or UTF-16 file, and strips its byte order mark. Invalid bytes cause an
- * EncodingError with their line number or, with `lenient`, are replaced by U+FFFD.
+ * EncodingError with their line number or, with `lenient`, are replaced by U+FFFD. A NUL at the
+ * start is refused as a sign of another encoding, unless the format `allowsNul`.
  */
 export function decodeTextFile(
   bytes: Uint8Array,
-  { lenient = false }: { readonly lenient?: boolean } = {},
+  {
+    lenient = false,
+    allowsNul = false,
+  }: { readonly lenient?: boolean; readonly allowsNul?: boolean } = {},
 ): string {
   const encoding = encodingFromBom(bytes) ?? 'utf-8';
   const text = new TextDecoder(encoding).decode(bytes);
-  if (text.slice(0, 2).includes('\0')) throw new EncodingError(`it ${WIDE_TEXT_ADVICE}`);
+  if (!allowsNul && text.slice(0, 2).includes('\0'))
+    throw new EncodingError(`it ${WIDE_TEXT_ADVICE}`);
   try {
     return lenient ? text : new TextDecoder(encoding, { fatal: true }).decode(bytes);
   } catch {

@@ -18,7 +18,8 @@ const rows = (group: fc.Arbitrary<string>) =>
     { selector: ({ partition }) => partition, maxLength: 4 },
   );
 const id = fc.string({ unit: fc.oneof(awkward, unit), minLength: 1 });
-const imported = (text: string): unknown => parseOffsetsCsv(decodeTextFile(Buffer.from(text)));
+const imported = (text: string): unknown =>
+  parseOffsetsCsv(decodeTextFile(Buffer.from(text), { allowsNul: true }));
 
 test('every id survives export and import, and no cell is a formula', async () => {
   await fc.assert(

@@ -296,7 +296,7 @@ async function importOffsets(
 ): Promise<ExitCode> {
   const bytes =
     file === '-' ? await buffer(host.stdin) : readFileSync(expandHomeInPathOption(file, host.env));
-  const lines = parseOffsetsCsv(decodeTextFile(bytes));
+  const lines = parseOffsetsCsv(decodeTextFile(bytes, { allowsNul: true }));
   const isNamed = lines.some((line) => line.group !== undefined);
   const byGroup = offsetsByGroup(lines, isNamed && isFromProfile('group') ? undefined : group);
   if (byGroup.size === 0 && !out.json) {
