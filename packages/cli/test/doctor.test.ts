@@ -377,14 +377,6 @@ describe('brokers', () => {
     expect(named(checks, 'service')[0]?.change).toContain(broker);
   });
 
-  test('a broker that is older than this program', async () => {
-    let address = '';
-    address = await serving([metadataRoute({ id: 1, brokers: () => new Map([[1, address]]) })]);
-    const { checks } = await diagnose(address);
-    expect(named(checks, 'service')[0]).toMatchObject({ status: 'warn' });
-    expect(named(checks, 'service')[0]?.found).toContain('older than this program');
-  });
-
   test('different clocks and versions', async () => {
     const own = await nodes([{}, { aheadMs: 3000, version: '9.9.9' }, { aheadMs: -60_000 }]);
     const { exitCode, checks } = await diagnose(own[0] ?? '');

@@ -63,7 +63,6 @@ export type UnexpectedService =
 
 export type DetectedService =
   | { readonly kind: 'relevo'; readonly node: NodeDescription }
-  /** A Relevo broker that is too old to support the GetNode RPC. */
   /** A Relevo broker that this user is not authorized to describe. */
   | { readonly kind: 'restricted' }
   | UnexpectedService;

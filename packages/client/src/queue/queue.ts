@@ -134,7 +134,6 @@ export class Queue<Key = DefaultData, Value = DefaultData> {
     this.#calls = new HangingCallTracker(ports.clock);
     this.#deps = deps;
     this.#settingsWatch = new QueueSettingsMismatchWarner(ports.logger);
-    this.#settingsWatch.onJoinResponse(settings, { settings: [], warnings: [] });
     this.#feed = new JobFeed(settings, deps);
     this.#context = {
       ...deserializersOf(options),

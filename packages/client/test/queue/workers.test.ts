@@ -1,5 +1,5 @@
 import { DEFAULT_NETWORK_LINK } from '@relevo/simulation/simulated-network';
-import { describe, expect, test, vi } from 'vitest';
+import { describe, expect, test } from 'vitest';
 import { outcomeOf, upTo } from '../group/group-world.ts';
 import { queueScenario } from './queue-world.ts';
 
@@ -82,23 +82,6 @@ describe('sharing jobs', () => {
         /^u{30}j{10,14}u{9}j+$/,
       );
     }, 3),
-  );
-
-  test(
-    'a worker with several topics warns that the order holds only within each',
-    queueScenario(async (scene) => {
-      const [warn, other] = [vi.fn(), vi.fn()];
-      const logger = { warn, debug: other, info: other, error: other, child: () => logger };
-      const topics = ['urgent', 'jobs'];
-      await scene.client.admin.createTopic({ topic: 'urgent' });
-      await scene.worker('a', { by: 'key' }, { logger });
-      await scene.worker('b', { topics }, { logger });
-      expect(warn).not.toHaveBeenCalled();
-      await scene.worker('c', { topics, by: 'key' }, { logger });
-      expect(warn.mock.calls).toEqual([
-        [expect.stringContaining('within each topic'), { group: 'crew', topics }],
-      ]);
-    }),
   );
 
   test(

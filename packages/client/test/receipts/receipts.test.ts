@@ -257,7 +257,7 @@ describe('a replica does not count', () => {
   );
 
   test.each([
-    ['an older version', []],
+    ['failed', []],
     [
       'node 1 answers',
       [createRpcRoute(AdminService.verifyReceipts, async () => ({ nodeId: 1, findings: [] }))],

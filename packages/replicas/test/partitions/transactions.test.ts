@@ -90,13 +90,6 @@ describe('a batch that begins a transaction', () => {
         expect([first, await writer.send('a', { producerRules })]).toEqual(answers);
       })(),
   );
-
-  test('is refused until all brokers know transactions', () =>
-    withOrders([1], async (world, client) => {
-      const writer = new TransactionWriter(world, (await client.producer(1)).producerId);
-      expect(await writer.send('a')).toBe('UNSUPPORTED_VERSION');
-      expect(await writer.marker()).toBe('UNSUPPORTED_VERSION');
-    }));
 });
 
 test(
