@@ -1,7 +1,6 @@
 /**
  * A node's `ExpiryClock`. It follows the metadata's record of when the cluster last ran, which the
- * active controller renews from here. While the feature level allows no such record, each node
- * keeps its own in memory, and so notices only the gaps during which its process lives.
+ * active controller renews from here.
  */
 import { errorMessageOf } from '@relevo/base/errors';
 import type { ExpiryClock, ExpiryPause } from '@relevo/base/expiry-clock';

@@ -7,6 +7,7 @@ import {
   inSync,
   replicated,
 } from '../../../server/test/partitions/replicated-world.ts';
+import { failRepairs } from './failing-repairs.ts';
 
 describe('damage under a running leader', () => {
   const LOG = '/data/orders-0/00000000000000000000.log';
@@ -18,6 +19,7 @@ describe('damage under a running leader', () => {
   /** Broker 3 copies its log from a leader whose newest bytes were damaged in the meantime. */
   const copiedFromDamaged = async (world: PartitionWorld, byte: number): Promise<void> => {
     await replicated(world, 5, 20);
+    failRepairs(world);
     await world.kill(3, 'keep');
     world.fence(3);
     const port = world.process(3).disk.port();

@@ -12,6 +12,7 @@ import {
   replicated,
   values,
 } from '../../../server/test/partitions/replicated-world.ts';
+import { failRepairs } from './failing-repairs.ts';
 
 const LOG = '/data/orders-0/00000000000000000000.log';
 const SCRUB = { scrub: { intervalMs: 5000, bytesPerSecond: 2 ** 20 } };
@@ -25,6 +26,7 @@ describe('the only replica in sync', () => {
   /** Stops the two other replicas, writes 20 more records without them, then damages the oldest. */
   const alone = async (world: PartitionWorld): Promise<TestClient> => {
     const client = await replicated(world, 5, 20, { 'min.insync.replicas': '1' });
+    failRepairs(world);
     for (const id of [3, 2]) {
       await world.kill(id, 'keep');
       world.fence(id);
@@ -98,6 +100,7 @@ describe('a follower', () => {
     const world = new PartitionWorld(1, SCRUB);
     await world.run(async () => {
       const client = await replicated(world, 5, 20);
+      failRepairs(world);
       await world.kill(3, 'keep');
       world.fence(3);
       await inSync(world, [1, 2]);
@@ -120,6 +123,7 @@ describe('a follower', () => {
     const world = new PartitionWorld(1, SCRUB);
     await world.run(async () => {
       const client = await replicated(world, 5, 20);
+      failRepairs(world);
       await world.kill(3, 'keep');
       world.fence(3);
       await inSync(world, [1, 2]);

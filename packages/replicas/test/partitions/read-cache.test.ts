@@ -7,6 +7,7 @@ import { FetchRequestHandler } from '@relevo/services/core/fetch-request-handler
 import type { FetchRequest, FetchTarget } from '@relevo/services/core/fetch-request-handler';
 import { PartitionWorld } from '../../../server/test/partitions/partition-world.ts';
 import { leading, replicated } from '../../../server/test/partitions/replicated-world.ts';
+import { failRepairs } from './failing-repairs.ts';
 
 /** The log has this many batches, with one record each. A fetch takes four. */
 const COUNT = 40;
@@ -180,6 +181,7 @@ scenario(
 scenario(
   'damage that a read-ahead finds is repaired, and is not served',
   async ({ world, fetch, disk, size, client, cached }) => {
+    failRepairs(world);
     disk.flipBit('/data/orders-0/00000000000000000000.log', 9 * size - 2, 0);
     expect([await fetch(0), await fetch(4)]).toEqual([4, 8]);
     await world.world.until('another broker leads', () => world.state('orders').leader === 2, 5000);

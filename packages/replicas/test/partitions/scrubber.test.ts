@@ -2,6 +2,7 @@
 import { describe, expect, test } from 'vitest';
 import { PartitionWorld } from '../../../server/test/partitions/partition-world.ts';
 import { ALL, inSync, replicated } from '../../../server/test/partitions/replicated-world.ts';
+import { failRepairs } from './failing-repairs.ts';
 
 const LOG = '/data/orders-0/00000000000000000000.log';
 const HOUR_MS = 3_600_000;
@@ -19,6 +20,7 @@ describe('a scrub', () => {
     const world = new PartitionWorld(1, { scrub: { intervalMs: 5000, bytesPerSecond: 2 ** 20 } });
     await world.run(async () => {
       await replicated(world, 5, 20);
+      failRepairs(world);
       world.process(3).disk.flipBit(LOG, 100, 3);
       const isOut = (): boolean => !world.state('orders').isr.map(Number).includes(3);
       await world.world.until('the damaged follower leaves', isOut, 12_000);

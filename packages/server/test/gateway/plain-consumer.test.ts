@@ -77,9 +77,9 @@ test('records damaged on disk are not sent, and the call ends if no other replic
       /^orders-0 could not be read for 10 s: records of orders-0 from offset 2 on are damaged here/,
     );
     const errors = world.lines.filter(({ level }) => level === 'error');
-    const logged = 'a damaged replica stays in use: no other replica can replace it';
+    const logged = 'no intact copy of damaged records was found';
     expect(errors.map(({ event }) => event)).toEqual([logged]);
-    expect(errors[0]?.fields['do']).toMatch(/no other replica/);
+    expect(errors[0]?.fields['do']).toMatch(/^no replica has them/);
   }));
 
 test('the gaps of a compacted log are passed over, wherever the call starts', () =>
