@@ -402,14 +402,9 @@
   edits:
     - file: node/src/lifecycle/admin-client.ts
       right: |-
-        if (
-          finalizedFeatureLevel(this.#deps.image().features, METADATA_VERSION) >=
-          ADMIN_CHANGE_ORDERING_FEATURE_LEVEL
-        )
-          return true;
+        if (arrival === undefined || about.length === 0)
       wrong: |-
-        return false;
-        if (finalizedFeatureLevel(this.#deps.image().features, METADATA_VERSION) >= ADMIN_CHANGE_ORDERING_FEATURE_LEVEL) return true;
+        if (true)
   caughtBy: { scenario: drills, profile: late-move, seed: 1 }
   says: K9
 
@@ -418,9 +413,14 @@
   edits:
     - file: controller/src/leaders/elections.ts
       right: |-
-        handsOver: finalizedFeatureLevel(image.features, METADATA_VERSION) >= MOVE_LEADER_APPROVAL_FEATURE_LEVEL,
+        conditions(id) !== 'gone' && (id === image.leader || image.leaderEpoch > 0);
       wrong: |-
-        handsOver: false,
+        false;
+    - file: controller/src/leaders/elections.ts
+      right: |-
+        return endsMove(election, image.elr, circumstances);
+      wrong: |-
+        return false;
   caughtBy: { scenario: drills, profile: removed-leader, seed: 1 }
   says: P7
 
@@ -429,10 +429,9 @@
   edits:
     - file: node/src/controller/voter-changes.ts
       right: |-
-        const keepsVacancies = ({ features }: ClusterImage): boolean =>
-          finalizedFeatureLevel(features, METADATA_VERSION) >= VOTER_VACANCY_FEATURE_LEVEL;
+        const left = { ...intents, vacant: [...vacant, id] };
       wrong: |-
-        const keepsVacancies = ({ features }: ClusterImage): boolean => false;
+        const left = intents;
   caughtBy: { scenario: drills, profile: vacant-vote, seed: 1 }
   says: the vote returns
 

@@ -120,9 +120,10 @@
   edits:
     - file: mqtt/src/services/session-takeover.ts
       right: |-
-        if (!supportsSessionEpochs(this.#deps)) return [];
+        const request = { key: mqttWillComparisonKey(will) };
       wrong: |-
         return [];
+        const request = { key: mqttWillComparisonKey(will) };
   caughtBy: { scenario: drills, profile: late-will, seed: 1 }
   says: 'D10:'
 

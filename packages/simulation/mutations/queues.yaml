@@ -169,7 +169,7 @@
   edits:
     - file: client-core/src/work/work-session.ts
       right: |-
-        takesClaims && isUnordered ? link.leaseMs : 0;
+        isUnordered ? link.leaseMs : 0;
       wrong: |-
         0;
   caughtBy: { scenario: long-jobs, seed: 7 }

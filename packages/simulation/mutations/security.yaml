@@ -41,14 +41,9 @@
       wrong: ''
     - file: node/src/lifecycle/admin-client.ts
       right: |-
-        if (
-          finalizedFeatureLevel(this.#deps.image().features, METADATA_VERSION) >=
-          ADMIN_CHANGE_ORDERING_FEATURE_LEVEL
-        )
-          return true;
+        if (arrival === undefined || about.length === 0)
       wrong: |-
-        return false;
-        if (finalizedFeatureLevel(this.#deps.image().features, METADATA_VERSION) >= ADMIN_CHANGE_ORDERING_FEATURE_LEVEL) return true;
+        if (true)
   caughtBy: { scenario: swarm, profile: security, seed: 15 }
   says: 'A1:'
 
