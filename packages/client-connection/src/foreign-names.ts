@@ -109,7 +109,14 @@ const HINTS: Readonly<Record<string, Hints>> = {
     maxRetryTime: meant('maxMs'),
   },
   'rate limit': { duration: meant('perMs') },
-  processor: { ...MEMBER, ...HANDLING },
+  processor: {
+    ...MEMBER,
+    ...forAll(['eachMessage', 'handler'], 'pass "handler" to run()'),
+    ...forAll(
+      ['concurrency', 'by', 'retry', 'deadLetterTopic', 'timeoutMs', 'aheadBytes'],
+      'pass it to run()',
+    ),
+  },
   "processor's run": HANDLING,
   queue: {
     ...READING,

@@ -45,7 +45,6 @@ export type {
 export type { Processor } from './processor/processor.ts';
 export type {
   ProcessorContext,
-  ProcessorOptions,
   ProcessorRunOptions,
   ProcessorSetup,
 } from './processor/processor-options.ts';
@@ -258,7 +257,6 @@ export type {
   NewTypedTopic,
   TypedConsumerOptions,
   TypedGroupOptions,
-  TypedProcessorOptions,
   TypedProcessorSetup,
   TypedQueueOptions,
 } from './schemas/typed-options.ts';

@@ -37,7 +37,6 @@ import { Processor } from './processor/processor.ts';
 import type {
   GivenProcessorOptions,
   ProcessorHandler,
-  ProcessorOptions,
   ProcessorSetup,
 } from './processor/processor-options.ts';
 import { TransactionalMember } from './processor/transactional-member.ts';
@@ -62,7 +61,7 @@ import { resolveTopicDefinitionsInOptions } from './schemas/typed-options.ts';
 import type {
   TypedConsumerOptions,
   TypedGroupOptions,
-  TypedProcessorOptions,
+  TypedProcessorHandler,
   TypedProcessorSetup,
   TypedQueueOptions,
 } from './schemas/typed-options.ts';
@@ -294,29 +293,19 @@ export class Relevo {
 
   /** A processor of several topics from `defineTopic`. Checking `record.topic` narrows the key and value types. */
   processor<From extends Topic, OutKey = DefaultInput, OutValue = DefaultInput>(
-    options: Omit<TypedProcessorOptions<From, OutKey, OutValue>, 'handler'> & {
-      readonly handler?: TopicsHandler<From, OutKey, OutValue>;
-    } & IfSeveralTopics<From>,
+    options: TypedProcessorSetup<From, OutKey, OutValue> & IfSeveralTopics<From>,
   ): Processor<TopicsHandler<From, OutKey, OutValue>>;
   /** A processor of topics from `defineTopic`. Its handler can also send to such topics. */
   processor<From extends Topic, OutKey = DefaultInput, OutValue = DefaultInput>(
-    options: TypedProcessorSetup<From, OutKey, OutValue> & { readonly handler?: never },
-  ): Processor<TypedProcessorOptions<From, OutKey, OutValue>['handler']>;
+    options: TypedProcessorSetup<From, OutKey, OutValue>,
+  ): Processor<TypedProcessorHandler<From, OutKey, OutValue>>;
   /**
    * Reads topics as a member of a group, and writes the outputs of a handler for each record exactly once, whatever fails.
    * Instances with the same group share the work. Pass the handler to `run`.
    */
   processor<Key = DefaultData, Value = DefaultData, OutKey = DefaultInput, OutValue = DefaultInput>(
-    options: ProcessorSetup<Key, Value, OutKey, OutValue> & { readonly handler?: never },
+    options: ProcessorSetup<Key, Value, OutKey, OutValue>,
   ): Processor<ProcessorHandler<Key, Value, OutKey, OutValue>>;
-  /** The legacy call style for topics from `defineTopic`: the handler is passed here instead of to `run`. */
-  processor<From extends Topic, OutKey = DefaultInput, OutValue = DefaultInput>(
-    options: TypedProcessorOptions<From, OutKey, OutValue>,
-  ): Processor;
-  /** The legacy call style: the handler and its options are passed here instead of to `run`. */
-  processor<Key = DefaultData, Value = DefaultData, OutKey = DefaultInput, OutValue = DefaultInput>(
-    options: ProcessorOptions<Key, Value, OutKey, OutValue>,
-  ): Processor;
   processor(given: object): Processor {
     const [options, typed] = resolveTopicDefinitionsInOptions<GivenProcessorOptions>(
       given,

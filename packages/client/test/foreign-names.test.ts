@@ -53,7 +53,7 @@ const CASES: readonly (readonly [what: string, call: Call, hints: Record<string,
   [
     'a processor',
     (client, options) => client.processor(options),
-    { eachMessage: '"handler"', fromBeginning: '"from"' },
+    { eachMessage: '"handler"', fromBeginning: '"from"', handler: 'to run()', retry: 'to run()' },
   ],
   [
     'a queue',

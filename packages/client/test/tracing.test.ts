@@ -95,13 +95,8 @@ test('one trace goes through a queue, a processor, a group, a transaction and a 
     .queue({ group: 'crew', topics: ['jobs'] })
     .run({ handler: () => producer.send({ topic: 'a' }) });
   void relevo
-    .processor({
-      ...JOBS,
-      group: 'copy',
-      topics: ['a'],
-      handler: (record, { send }) => send({ ...record, topic: 'b' }),
-    })
-    .run();
+    .processor({ ...JOBS, group: 'copy', topics: ['a'] })
+    .run({ handler: (record, { send }) => send({ ...record, topic: 'b' }) });
   void relevo
     .consumer({ ...JOBS, group: 'billing', topics: ['b'] })
     .run({ handler: () => producer.transaction((tx) => tx.send({ topic: 'c' })) });
@@ -141,14 +136,8 @@ test('failed sends, transactions and attempts have their errors', async () => {
   const fail = () => Promise.reject(new RangeError('no stock'));
   await expect(producer.transaction(fail)).rejects.toThrow('no stock');
   void relevo
-    .processor({
-      ...JOBS,
-      group: 'copy',
-      handler: fail,
-      retry: { attempts: 2 },
-      deadLetterTopic: 'failed',
-    })
-    .run();
+    .processor({ ...JOBS, group: 'copy' })
+    .run({ handler: fail, retry: { attempts: 2 }, deadLetterTopic: 'failed' });
   await ended('process jobs', 2);
 
   expect(errorsOf('send jobs')).toEqual([undefined, 'MESSAGE_TOO_LARGE']);

@@ -27,13 +27,8 @@ const handler = async ({ value }) => {
 
 const transform = (by) =>
   relevo
-    .processor({
-      ...input,
-      by,
-      from: 'earliest',
-      handler: ({ value }, { send }) => send({ topic, value: work(value) }),
-    })
-    .run();
+    .processor({ ...input, from: 'earliest' })
+    .run({ by, handler: ({ value }, { send }) => send({ topic, value: work(value) }) });
 
 const programs = {
   group: () => relevo.consumer({ ...input, from: 'earliest' }).run({ handler }),

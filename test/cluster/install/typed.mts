@@ -79,14 +79,11 @@ export async function mistakes(relevo: Relevo): Promise<void> {
     // @ts-expect-error It may be a tombstone.
     record.value.cents.toString();
   }
-  // @ts-expect-error A job has no such field.
-  await relevo
-    .queue({ group: 'mail', topics: [orders] })
-    .run({ handler: (job) => job.value.total });
-  relevo.processor({
-    group: 'copies',
-    topics: [orders],
-    from: 'earliest',
+  await relevo.queue({ group: 'mail', topics: [orders] }).run({
+    // @ts-expect-error A job has no such field.
+    handler: (job) => job.value.total,
+  });
+  await relevo.processor({ group: 'copies', topics: [orders], from: 'earliest' }).run({
     handler: (record, { send }) => {
       send({ ...record, topic: orders });
       send({ topic: 'plain', value: record.value.id });
@@ -121,14 +118,12 @@ export async function mistakes(relevo: Relevo): Promise<void> {
   // Without definitions, everything keeps its types.
   const plain: Parameters<typeof producer.send>[0] = [{ topic: 'plain' }];
   plain.map((record) => producer.enqueue({ topic: record.topic.trim() }));
-  relevo.processor({
-    group: 'plain',
-    topics: ['plain'],
-    from: 'earliest',
-    value: serializers.int32,
-    handler: (record, { send }) =>
-      send({ topic: 'copies', value: record.value?.toFixed() ?? null }),
-  });
+  await relevo
+    .processor({ group: 'plain', topics: ['plain'], from: 'earliest', value: serializers.int32 })
+    .run({
+      handler: (record, { send }) =>
+        send({ topic: 'copies', value: record.value?.toFixed() ?? null }),
+    });
   app
     .stream<{ at: number }, 'k'>('plain', { timestamp: ({ at }) => at })
     .to('copies', { key: { serialize: (key) => key } });
@@ -155,15 +150,10 @@ export async function narrowing(relevo: Relevo): Promise<void> {
     batchHandler: (records) => records.map((each) => each.topic === orders.name && each.value.id),
   });
   await relevo.queue(shared).run({ handler: (job) => job.topic === orders.name && job.value.id });
-  await relevo.queue(shared).run({ handler: (job) => job.topic === orders.name && job.value.id });
   await relevo.processor(shared).run({
     handler: (record, { send }) => {
       if (record.topic === orders.name) send({ topic: orders, value: record.value });
     },
-  });
-  relevo.processor({
-    ...shared,
-    handler: (record) => record.topic === orders.name && record.value.id,
   });
 
   // Programs that name the wider types still compile.

@@ -62,12 +62,7 @@ test('a worker goes on with its settings, and so does a processor', async () => 
   // The first cluster has the longer metadata log.
   for (let n = 0; n < 20; n++) await relevo.admin.createTopic({ topic: `t${n}`, partitions: 1 });
   await order('before');
-  const processor = relevo.processor({
-    group: 'planner',
-    topics: ['orders'],
-    from: 'earliest',
-    handler: ({ value }, { send }) => send({ topic: 'jobs', value }),
-  });
+  const processor = relevo.processor({ group: 'planner', topics: ['orders'], from: 'earliest' });
   const queue = relevo.queue({
     group: 'crew',
     topics: ['jobs'],
@@ -75,7 +70,7 @@ test('a worker goes on with its settings, and so does a processor', async () => 
     deadLetterTopic: 'failed',
   });
   const running = Promise.all([
-    processor.run(),
+    processor.run({ handler: ({ value }, { send }) => send({ topic: 'jobs', value }) }),
     queue.run({
       handler: ({ value, attempt }) => {
         attempts.push(`${String(value)} ${attempt}`);

@@ -80,7 +80,6 @@ test.each(LIBRARIES.flatMap((library) => [1, 2, 5].map((seed) => [library, seed]
       group: `${id}-processor`,
       topics: [streamed],
       from: 'earliest',
-      handler: ({ value }, { send }) => send({ topic: processed, value }),
     });
     const queue = relevo.queue({
       group: `${id}-queue`,
@@ -91,7 +90,7 @@ test.each(LIBRARIES.flatMap((library) => [1, 2, 5].map((seed) => [library, seed]
     const jobs: unknown[] = [];
     const running = Promise.all([
       app.run(relevo),
-      processor.run(),
+      processor.run({ handler: ({ value }, { send }) => send({ topic: processed, value }) }),
       queue.run({
         handler: ({ value, offset }) => {
           jobs[offset] = value;

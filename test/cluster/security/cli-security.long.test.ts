@@ -165,10 +165,9 @@ async function processOrders(client: Relevo, prefix: string): Promise<void> {
     topics: ['orders'],
     from: 'earliest',
     transactionalIdPrefix: prefix,
-    handler: (_, { send }) => send({ topic: 'invoices', value: prefix }),
   });
   await Promise.race([
-    processor.run(),
+    processor.run({ handler: (_, { send }) => send({ topic: 'invoices', value: prefix }) }),
     expect.poll(() => ok('consume invoices'), LONG_WAIT).toContain(prefix),
   ]);
   await processor.close();

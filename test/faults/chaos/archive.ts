@@ -26,6 +26,7 @@ import {
   GROUP,
   QUEUE,
   TOPICS,
+  book,
   bookkeeper,
   cashOf,
   entriesOf,
@@ -360,7 +361,7 @@ async function finishWork(context: Context, total: number) {
   await using processor = bookkeeper(relevo);
   await using queue = relevo.queue({ group: QUEUE, topics: ['transfers'] });
   const runs = [
-    processor.run(),
+    processor.run({ handler: book }),
     queue.run({ handler: ({ value }) => void delivered.add(idOf(value)) }),
   ];
   for (const run of runs) run.catch((error: unknown) => stuck.push(String(error)));

@@ -50,9 +50,10 @@ export const bookkeeper = (relevo: Relevo) =>
     topics: ['transfers'],
     from: 'earliest',
     transactionTimeoutMs: TIMEOUT_MS,
-    handler: ({ key, value }, { send }) => {
-      if (Number.isNaN(idOf(value))) return;
-      const transfer = { key: String(key), value: String(value) };
-      for (const entry of [...entriesOf(transfer), { topic: 'last', ...transfer }]) send(entry);
-    },
   });
+
+export function book({ key, value }, { send }): void {
+  if (Number.isNaN(idOf(value))) return;
+  const transfer = { key: String(key), value: String(value) };
+  for (const entry of [...entriesOf(transfer), { topic: 'last', ...transfer }]) send(entry);
+}

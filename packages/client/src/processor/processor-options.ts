@@ -65,12 +65,6 @@ export type ProcessorHandler<
   OutValue = unknown,
 > = (record: ConsumedRecord<Key, Value>, context: ProcessorContext<OutKey, OutValue>) => unknown;
 
-/** The options for the legacy call style, which passes the handler to `relevo.processor` instead of `run`. */
-export interface ProcessorOptions<Key, Value, OutKey, OutValue>
-  extends
-    ProcessorSetup<Key, Value, OutKey, OutValue>,
-    ProcessorRunOptions<ProcessorHandler<Key, Value, OutKey, OutValue>> {}
-
 /** A processor's options. `key`, `value` and `serializers` decode its input. */
 export interface ProcessorSetup<Key, Value, OutKey, OutValue>
   extends
@@ -134,14 +128,12 @@ const INPUT_NAMES: OptionNames<ProcessorInputOptions> = {
   onLost: true,
   signal: true,
 };
-const NAMES: OptionNames<ProcessorOptions<never, never, never, never>> = {
+const NAMES: OptionNames<ProcessorSetup<never, never, never, never>> = {
   ...INPUT_NAMES,
   key: true,
   value: true,
   serializers: true,
-  handler: true,
   output: true,
-  ...GROUP_HANDLING_OPTION_NAMES,
   commitIntervalMs: true,
   commitRecords: true,
   commitBytes: true,
@@ -149,28 +141,18 @@ const NAMES: OptionNames<ProcessorOptions<never, never, never, never>> = {
   transactionalIdPrefix: true,
 };
 
-/** The options of `relevo.processor`. In the legacy call style, they include the options of `run`. */
-export type GivenProcessorOptions = ProcessorSetup<unknown, unknown, unknown, unknown> &
-  Partial<ProcessorRunOptions<ProcessorHandler>>;
+export type GivenProcessorOptions = ProcessorSetup<unknown, unknown, unknown, unknown>;
 
-/** Adds the options of `run`, which take precedence. Throws INVALID_ARGUMENT. */
-export function mergeProcessorRunOptions(
-  given: GivenProcessorOptions,
-  run: object = {},
-): ProcessorOptions<unknown, unknown, unknown, unknown> {
-  checkOptionNames("processor's run", run, { handler: true, ...GROUP_HANDLING_OPTION_NAMES });
-  const { handler = given.handler, ...others } = { ...given, ...run };
-  if (handler === undefined) throw invalidArgument('handler', 'a function', handler);
-  return { ...others, handler };
-}
-
-/** Validates a processor's options and fills in defaults. Throws INVALID_ARGUMENT. */
-export function processorSettings(options: GivenProcessorOptions): ProcessorSettings {
+/** Validates the options of a processor and of its `run`, and fills in defaults. Throws INVALID_ARGUMENT. */
+export function processorSettings(
+  options: GivenProcessorOptions,
+  handling: GroupHandlingOptions = {},
+): ProcessorSettings {
   checkOptionNames('processor', options, NAMES);
-  const { group, topics, from, handler, output = {}, deadLetterTopic } = options;
-  const { concurrency = 64, by = 'partition', retry = {}, transactionTimeoutMs = 5_000 } = options;
+  checkOptionNames("processor's run", handling, { handler: true, ...GROUP_HANDLING_OPTION_NAMES });
+  const { group, topics, from, output = {}, transactionTimeoutMs = 5_000 } = options;
   const { commitIntervalMs = 100, commitRecords = 1_000, commitBytes = MIB } = options;
-  checkFunction('handler', handler);
+  const { concurrency = 64, by = 'partition', retry = {}, deadLetterTopic } = handling;
   checkOptionNames("processor's output", output, {
     key: true,
     value: true,
@@ -191,9 +173,9 @@ export function processorSettings(options: GivenProcessorOptions): ProcessorSett
       `a string of at most ${room} characters`,
       prefix,
     );
-  checkHandlingOptions(options);
+  checkHandlingOptions(handling);
   if (deadLetterTopic !== undefined) checkDeadLetterTopicNotConsumed(deadLetterTopic, reads);
-  const { timeoutMs, aheadBytes } = options;
+  const { timeoutMs, aheadBytes } = handling;
   const run = { concurrency, by, retry, ...(aheadBytes === undefined ? {} : { aheadBytes }) };
   return {
     input,

@@ -12,7 +12,7 @@ import { BATCH_BYTES_MAX } from '@relevo/base/limits';
 import { DEFAULT_RETRY, backoffMs } from '@relevo/base/retry';
 import { isRecordRefused } from '@relevo/client-core/partition-producer';
 import { RelevoError, toRelevoError } from '@relevo/client-connection/errors';
-import { serializersOf } from '@relevo/client-connection/options';
+import { invalidArgument, serializersOf } from '@relevo/client-connection/options';
 import type { TopicPartition } from '@relevo/client-connection/topic-partition';
 import { deferred, isDoneWithin, sleepUnlessAborted } from '@relevo/client-connection/waiting';
 import type { Admin } from '../admin.ts';
@@ -39,9 +39,10 @@ import { BackgroundTransactionCommitter } from './background-transaction-committ
 import { abortOrphanedTransactions } from './orphans.ts';
 import { ProcessorOutputBuffer } from './outbox.ts';
 import { processorTransactionalId } from './processor-id.ts';
-import { processorSettings, mergeProcessorRunOptions } from './processor-options.ts';
+import { processorSettings } from './processor-options.ts';
 import type {
   GivenProcessorOptions,
+  ProcessorHandler,
   ProcessorRunOptions,
   ProcessorSettings,
 } from './processor-options.ts';
@@ -149,16 +150,19 @@ export class Processor<Handler = never> {
    * and rebalances. It rejects if that cannot help: with HANDLER_FAILED if a record fails and there is no dead-letter topic, or
    * with the error of an output that cannot be written, for example because its topic does not exist.
    */
-  async run(options?: ProcessorRunOptions<Handler>): Promise<void> {
+  async run(options: ProcessorRunOptions<Handler>): Promise<void> {
     if (this.#running !== undefined)
       throw new RelevoError('INVALID_ARGUMENT', 'run was already called');
-    const all = mergeProcessorRunOptions(this.#options, options);
-    this.#settings = processorSettings(all);
+    const settings = processorSettings(this.#options, options);
+    // JavaScript may call `run()` without options.
+    const given: unknown = options?.handler;
+    if (typeof given !== 'function') throw invalidArgument('handler', 'a function', given);
+    this.#settings = settings;
     const { timers } = this.#deps.ports;
-    const limit = { timeoutMs: all.timeoutMs, timers, closed: this.#consumer.closed };
-    const handler = withHandlerTimeout(all.handler, limit);
+    const limit = { timeoutMs: settings.timeoutMs, timers, closed: this.#consumer.closed };
+    const handler = withHandlerTimeout(given as ProcessorHandler, limit);
     this.#running = this.#run(
-      new ProcessorHandlerRunner({ ...all, handler }, this.#settings, this.#deps),
+      new ProcessorHandlerRunner(handler, this.#options, settings, this.#deps),
     );
     await this.#running;
   }

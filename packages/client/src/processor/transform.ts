@@ -19,7 +19,12 @@ import { appliedSchemaTransformsOf } from '../schemas/forwarding.ts';
 import type { ValuesBeforeAndAfterTransform } from '../schemas/forwarding.ts';
 import type { RecordKeyValueAndHeaders, Topic } from '../schemas/topic.ts';
 import { isSchemaPending } from '../schemas/registry.ts';
-import type { ProcessorContext, ProcessorOptions, ProcessorSettings } from './processor-options.ts';
+import type {
+  ProcessorContext,
+  ProcessorHandler,
+  ProcessorSettings,
+  ProcessorSetup,
+} from './processor-options.ts';
 
 export interface RawRecord extends ConsumedRecord<DefaultData, DefaultData> {
   /** Decodes this record with its topic's schemas. It is set only if the topic was given with `defineTopic`. */
@@ -44,7 +49,7 @@ export interface Transform {
 }
 
 export class ProcessorHandlerRunner<Key, Value, OutKey, OutValue> implements Transform {
-  readonly #handler: ProcessorOptions<Key, Value, OutKey, OutValue>['handler'];
+  readonly #handler: ProcessorHandler<Key, Value, OutKey, OutValue>;
   readonly #settings: ProcessorSettings;
   readonly #deps: AccumulatorDeps;
   readonly #stacks = new StackDeduplicator();
@@ -53,12 +58,12 @@ export class ProcessorHandlerRunner<Key, Value, OutKey, OutValue> implements Tra
   readonly #deadLetterPreparer: RecordPreparer<Uint8Array | null, Uint8Array | null>;
 
   constructor(
-    options: ProcessorOptions<Key, Value, OutKey, OutValue>,
+    handler: ProcessorHandler<Key, Value, OutKey, OutValue>,
+    options: ProcessorSetup<Key, Value, OutKey, OutValue>,
     settings: ProcessorSettings,
     deps: AccumulatorDeps,
   ) {
     const clock = new CoarseClock(deps.ports.clock);
-    const { handler } = options;
     const { tracing } = deps;
     this.#handler =
       tracing === undefined

@@ -7,7 +7,7 @@ import type { Job } from '../queue/job.ts';
 import type { JobRunOptions, QueueRunOptions, ResultRunOptions } from '../queue/queue-options.ts';
 import type { Queue } from '../queue/queue.ts';
 import type { Topic, TopicKey, TopicValue } from './topic.ts';
-import type { TypedProcessorOptions } from './typed-options.ts';
+import type { TypedProcessorHandler } from './typed-options.ts';
 
 /** A record of one of these topics: `RecordOf<typeof orders | typeof refunds>`. */
 export type RecordOf<From extends Topic> = From extends unknown
@@ -71,5 +71,5 @@ export interface TopicsQueue<From extends Topic> extends Queue<TopicKey<From>, T
 
 export type TopicsHandler<From extends Topic, OutKey, OutValue> = (
   record: RecordOf<From>,
-  context: Parameters<TypedProcessorOptions<From, OutKey, OutValue>['handler']>[1],
+  context: Parameters<TypedProcessorHandler<From, OutKey, OutValue>>[1],
 ) => unknown;

@@ -9,11 +9,7 @@ import type {
   PartitionStart,
 } from '../consumer/consumer-options.ts';
 import type { GroupConsumerOptions } from '../group/group-options.ts';
-import type {
-  ProcessorContext,
-  ProcessorOptions,
-  ProcessorSetup,
-} from '../processor/processor-options.ts';
+import type { ProcessorContext, ProcessorSetup } from '../processor/processor-options.ts';
 import type { QueueOptions } from '../queue/queue-options.ts';
 import { recordDecoder } from './decoding.ts';
 import type { RecordDecoderFactory } from './decoding.ts';
@@ -24,7 +20,7 @@ import type { Topic, TopicKey, TopicRecord, TypeCheckedRecordTuple, TopicValue }
 
 type Reading<Options, From> = Omit<
   Options,
-  'topics' | 'partitions' | 'key' | 'value' | 'serializers' | 'handler'
+  'topics' | 'partitions' | 'key' | 'value' | 'serializers'
 > &
   From;
 type Topics<From> = { readonly topics: readonly From[] };
@@ -49,15 +45,10 @@ export type TypedProcessorSetup<From extends Topic, OutKey, OutValue> = Reading<
   Topics<From>
 >;
 
-export interface TypedProcessorOptions<From extends Topic, OutKey, OutValue> extends Reading<
-  ProcessorOptions<never, never, OutKey, OutValue>,
-  Topics<From>
-> {
-  readonly handler: (
-    record: ConsumedRecord<TopicKey<From>, TopicValue<From>>,
-    context: ProcessorContext<OutKey, OutValue> & { readonly send: TypedSend },
-  ) => unknown;
-}
+export type TypedProcessorHandler<From extends Topic, OutKey, OutValue> = (
+  record: ConsumedRecord<TopicKey<From>, TopicValue<From>>,
+  context: ProcessorContext<OutKey, OutValue> & { readonly send: TypedSend },
+) => unknown;
 
 interface TypedSend {
   <To extends readonly Topic[]>(outputs: TypeCheckedRecordTuple<To>): void;

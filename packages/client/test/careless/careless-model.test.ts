@@ -27,14 +27,16 @@ const READERS = [
     return { reader, ended: reader.run({ handler: ({ value }) => work('queue', value) }) };
   },
   (relevo: Relevo, work: Work) => {
-    const reader = relevo.processor({
-      ...inputOf('processor'),
-      handler: async ({ value }, { send }) => {
-        await work('processor', value);
-        send({ topic: 'copies', value });
-      },
-    });
-    return { reader, ended: reader.run() };
+    const reader = relevo.processor(inputOf('processor'));
+    return {
+      reader,
+      ended: reader.run({
+        handler: async ({ value }, { send }) => {
+          await work('processor', value);
+          send({ topic: 'copies', value });
+        },
+      }),
+    };
   },
 ];
 

@@ -11,7 +11,7 @@ type Run = (relevo: Relevo, handler: () => Promise<void>) => Promise<void>;
 const READERS: Record<string, Run> = {
   consumer: (relevo, handler) => relevo.consumer(INPUT).run({ handler }),
   worker: (relevo, handler) => relevo.queue(INPUT).run({ handler }),
-  processor: (relevo, handler) => relevo.processor({ ...INPUT, handler }).run(),
+  processor: (relevo, handler) => relevo.processor(INPUT).run({ handler }),
 };
 
 describe.each(Object.entries(READERS))('a %s', (kind, run) => {

@@ -107,15 +107,12 @@ test.each([
     await client.admin.createTopic({ topic: 'totals', partitions: 4, config: COMPACT });
     for (const topic of ['in', 'dead']) await client.admin.createTopic({ topic, partitions: 1 });
     await client.producer().send({ topic: 'in', key: 'anna', value: 'a' });
-    const processor = client.processor({
-      group: 'totals',
-      topics: ['in'],
-      from: 'earliest',
+    const processor = client.processor({ group: 'totals', topics: ['in'], from: 'earliest' });
+    const running = processor.run({
       retry: { attempts: 1 },
       deadLetterTopic: 'dead',
       handler: (record, { send }) => send(outputOf(record)),
     });
-    const running = processor.run();
     const [dead, written] = [recordsOf(client, 'dead', 1), recordsOf(client, 'totals', 1)];
     const letters = await Promise.race([dead, written, running]);
     expect(String(letters?.[0]?.headers)).toContain(message);

@@ -191,8 +191,8 @@ function startReaders(relevo: Relevo, topic: Topic, handle: (record: object) => 
       .queue({ group: 'b', topics, deadLetterTopic, retry: { attempts: 1 }, lockMs: 3000 })
       .run({ handler: handle }),
     relevo
-      .processor({ group: 'c', topics, from: 'earliest', deadLetterTopic, retry, handler: handle })
-      .run(),
+      .processor({ group: 'c', topics, from: 'earliest' })
+      .run({ deadLetterTopic, retry, handler: handle }),
   ];
 }
 
@@ -264,15 +264,10 @@ test(
     const jobs = defineTopic('jobs', { value: serializers.int32 });
     await scene.client.producer().send({ topic: jobs, value: 7 });
     const run = (topic: Topic) =>
-      scene.relevo
-        .processor({
-          group: 'c',
-          topics: [jobs],
-          from: 'earliest',
-          deadLetterTopic: 'failed',
-          handler: ({ value }, { send }) => send({ topic, value: { cents: value } }),
-        })
-        .run();
+      scene.relevo.processor({ group: 'c', topics: [jobs], from: 'earliest' }).run({
+        deadLetterTopic: 'failed',
+        handler: ({ value }, { send }) => send({ topic, value: { cents: value } }),
+      });
     const narrower = defineTopic('orders', { value: z.object({ cents: z.int().min(1) }) });
     expect((await failure(run(narrower))).code).toBe('INCOMPATIBLE_SCHEMA');
     scene.isAway = true;

@@ -1,13 +1,11 @@
 /** Processors that copy "orders" to "invoices", against real nodes in the simulator. */
 import { serializers, stringHeaders } from '@relevo/client';
-import type { ProcessorOptions } from '@relevo/client';
 import { expect, test } from 'vitest';
 import { groupScenario, outcomeOf, upTo } from '../group/group-world.ts';
 import type { GroupWorld } from '../group/group-world.ts';
 import { recordsOf, untilCommitted, valuesOf } from './reading.ts';
 
 type Text = string | null;
-type Options = Partial<ProcessorOptions<Text, number | null, Text, Text>>;
 
 const scenario: typeof groupScenario = (run, options) =>
   groupScenario(async (scene) => {
@@ -17,7 +15,9 @@ const scenario: typeof groupScenario = (run, options) =>
     await run(scene);
   }, options);
 
-async function start(scene: GroupWorld, name: string, options: Options = {}) {
+async function start(scene: GroupWorld, name: string, options = {}) {
+  const { handler, concurrency, by, retry, deadLetterTopic, timeoutMs, aheadBytes, ...setup } =
+    options;
   const instance = await scene.instance(name);
   const processor = instance.client.processor<Text, number | null, Text, Text>({
     group: 'billing',
@@ -25,13 +25,22 @@ async function start(scene: GroupWorld, name: string, options: Options = {}) {
     from: 'earliest',
     key: serializers.string,
     value: serializers.json<number>(),
-    handler: async ({ partition, offset, value }, { send }) => {
-      await instance.sleep((offset * 37) % 100);
-      send({ topic: 'invoices', partition, value: String(value) });
-    },
-    ...options,
+    ...setup,
   });
-  return { ...instance, processor, outcome: outcomeOf(processor.run()) };
+  const copy = async ({ partition, offset, value }, { send }) => {
+    await instance.sleep((offset * 37) % 100);
+    send({ topic: 'invoices', partition, value: String(value) });
+  };
+  const running = processor.run({
+    handler: handler ?? copy,
+    concurrency,
+    by,
+    retry,
+    deadLetterTopic,
+    timeoutMs,
+    aheadBytes,
+  });
+  return { ...instance, processor, outcome: outcomeOf(running) };
 }
 
 async function expectCopied(scene: GroupWorld, withinMs?: number): Promise<void> {

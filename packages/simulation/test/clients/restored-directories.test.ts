@@ -22,13 +22,8 @@ test('a client whose cluster has gone back in time stops, and says why', () => {
     ].map(async (reader) => {
       for await (const one of reader) if ('accept' in one) await one.accept();
     });
-    const processor = relevo.processor({
-      topics,
-      from: 'earliest',
-      group: 'copier',
-      handler: () => undefined,
-    });
-    const ends = Promise.allSettled([...loops, processor.run()]);
+    const processor = relevo.processor({ topics, from: 'earliest', group: 'copier' });
+    const ends = Promise.allSettled([...loops, processor.run({ handler: () => undefined })]);
     const transactional = relevo.producer({ transactionalId: 'ledger' });
     const transact = () => transactional.transaction((tx) => tx.send({ topic: 't', value: '0' }));
     await transact();

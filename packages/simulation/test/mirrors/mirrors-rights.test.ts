@@ -36,14 +36,9 @@ async function work({ relevo, world }) {
     (list) =>
     ({ value }) =>
       void list.push(Number(String(value)));
-  const processor = relevo.processor({
-    group: 'g',
-    topics: ['t'],
-    from: 'earliest',
-    handler: into(group),
-  });
+  const processor = relevo.processor({ group: 'g', topics: ['t'], from: 'earliest' });
   const worker = relevo.queue({ group: 'q', topics: ['t'] });
-  const running = [processor.run(), worker.run({ handler: into(queue) })];
+  const running = [processor.run({ handler: into(group) }), worker.run({ handler: into(queue) })];
   await world.sleep(8000);
   await Promise.all([processor.close(), worker.close(), ...running]);
   return { group, queue };

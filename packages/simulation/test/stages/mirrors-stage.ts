@@ -34,13 +34,10 @@ export async function recordsOf(
 
 /** Copies `in` to `out` exactly once, until `out` ends with `last`. */
 export async function copyUntil(site: Stage, last: number) {
-  const processor = site.relevo.processor({
-    group: 'copier',
-    topics: ['in'],
-    from: 'earliest',
+  const processor = site.relevo.processor({ group: 'copier', topics: ['in'], from: 'earliest' });
+  const running = processor.run({
     handler: ({ value }, { send }) => send({ topic: 'out', partition: 0, value }),
   });
-  const running = processor.run();
   for (let round = 0; round < 60 && (await site.read('out')).at(-1) !== last; round++)
     await site.world.sleep(200);
   await processor.close();

@@ -18,11 +18,8 @@ async function fail(stage: Stage, kind: 'queue' | 'group' | 'processor', group: 
   const { relevo, world } = stage;
   const before = (await stage.records('dead')).length;
   const reading = { group, topics: ['t'], from: 'earliest' } as const;
-  const reader =
-    kind === 'processor'
-      ? relevo.processor({ ...reading, ...FAILING })
-      : relevo[kind === 'queue' ? 'queue' : 'consumer'](reading);
-  const running = kind === 'processor' ? reader.run() : reader.run(FAILING);
+  const reader = relevo[kind === 'group' ? 'consumer' : kind](reading);
+  const running = reader.run(FAILING);
   while ((await stage.records('dead')).length < before + 10) await world.sleep(200);
   await reader.close();
   await running;

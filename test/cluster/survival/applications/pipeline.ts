@@ -11,11 +11,15 @@ export const pipeline = (): Application => ({
       group: 'ledger',
       topics: ['transfers'],
       from: 'earliest',
-      handler({ key, value }, { send }) {
-        for (const topic of OUTPUTS) send({ topic, key, value });
-      },
     });
-    return Promise.all([processor.run(), stopped.then(() => processor.close())]);
+    return Promise.all([
+      processor.run({
+        handler({ key, value }, { send }) {
+          for (const topic of OUTPUTS) send({ topic, key, value });
+        },
+      }),
+      stopped.then(() => processor.close()),
+    ]);
   },
   output: (site) => Promise.all(OUTPUTS.map((topic) => site.ids(topic))),
   expected: ({ kept }) => [kept, kept],

@@ -42,11 +42,8 @@ void repeat(async (number) => {
 });
 
 await relevo
-  .processor({
-    group: 'clerks',
-    topics: ['ledger'],
-    from: 'earliest',
+  .processor({ group: 'clerks', topics: ['ledger'], from: 'earliest' })
+  .run({
     handler: ({ partition, value }, { send }) => send({ topic: 'statements', partition, value }),
   })
-  .run()
   .catch(report);

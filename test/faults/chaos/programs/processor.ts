@@ -9,7 +9,6 @@ const processor = relevo.processor({
   topics: [input],
   from: 'earliest',
   transactionTimeoutMs: Number(timeoutMs),
-  handler: ({ key, value }, { send }) => send({ topic: output, key, value }),
 });
 console.log('ready');
-await processor.run();
+await processor.run({ handler: ({ key, value }, { send }) => send({ topic: output, key, value }) });

@@ -172,10 +172,11 @@ export async function runReadProcessWriteApp({ client, stage }: SiteApplication)
     from: 'earliest',
     commitIntervalMs: 400,
     transactionTimeoutMs: TRANSACTION_TIMEOUT_MS,
-    handler: ({ key, value }, { send }) => send({ topic: INVOICES_TOPIC, key, value }),
   });
   try {
-    await processor.run();
+    await processor.run({
+      handler: ({ key, value }, { send }) => send({ topic: INVOICES_TOPIC, key, value }),
+    });
   } finally {
     await processor.close();
   }

@@ -28,14 +28,18 @@ export const runTransactionalProcessor = (
 async function processWithSdk(actor: TransactionActor): Promise<void> {
   const { stage, prng } = actor;
   const client = await connectSdk(actor);
+  const rack = stage.world.drawRack();
+  const by = prng.pick(['partition', 'key'] as const);
   const processor = client.processor({
-    ...stage.world.drawRack(),
+    ...rack,
     group: TRANSACTIONAL_PROCESSOR_GROUP,
     topics: [INPUT_TOPIC],
     from: 'earliest',
-    by: prng.pick(['partition', 'key'] as const),
     commitIntervalMs: prng.pick([100, POLL_MS]),
     transactionTimeoutMs: actor.stage.world.withDistanceAllowance(WORKLOAD_TRANSACTION_TIMEOUT_MS),
+  });
+  await processor.run({
+    by,
     handler: async (record, { send }) => {
       const { partition, key, value } = record;
       stage.history.inputs.push(committedReadOf(actor, INPUT_TOPIC, record));
@@ -43,7 +47,6 @@ async function processWithSdk(actor: TransactionActor): Promise<void> {
       send({ topic: OUTPUT_TOPIC, partition, key, value });
     },
   });
-  await processor.run();
   throw new Error(`${actor.name} has stopped by itself`);
 }
 
