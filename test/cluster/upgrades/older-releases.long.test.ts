@@ -65,6 +65,7 @@ describe.skipIf(!hasCommit(RELEASES[0]))('an upgrade', { timeout: 300_000 }, () 
       // The last ones to stop are sure to have all records.
       for (const broker of cluster.brokers) await broker.stop();
       for (const broker of others) broker.start([CLI]);
+      await cluster.ready(120_000);
       await expectWhole(cluster, 22);
     },
   );
