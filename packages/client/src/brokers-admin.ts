@@ -7,7 +7,8 @@ import { pollUntilDone } from '@relevo/client-connection/waiting';
 import { checkBrokerId, checkAdminCallOptions } from './admin-options.ts';
 import type { AdminCallOptions } from './admin-options.ts';
 import { firstStalledMoveText } from './moves-admin.ts';
-import type { ControllerCalls, MovePlan, ProgressOptions } from './moves-admin.ts';
+import type { AdminRpcCaller } from './admin-rpc-caller.ts';
+import type { MovePlan, ProgressOptions } from './moves-admin.ts';
 
 export interface StopCheck {
   readonly canStop: boolean;
@@ -21,10 +22,10 @@ export interface DecommissionOptions extends AdminCallOptions {
 }
 
 export class BrokersAdmin {
-  readonly #calls: ControllerCalls;
+  readonly #calls: AdminRpcCaller;
 
   /** Created by `Admin`. */
-  constructor(calls: ControllerCalls) {
+  constructor(calls: AdminRpcCaller) {
     this.#calls = calls;
   }
 
@@ -98,16 +99,21 @@ export class BrokersAdmin {
     checkAdminCallOptions('call of brokers.waitUntilRemoved', options, { onProgress: true });
     checkFunction('onProgress', options.onProgress);
     const what = `waiting for the removal of broker ${checkBrokerId(broker)}`;
-    const { ports, read } = this.#calls;
-    await pollUntilDone(ports, options, async (within) => {
-      const listed = await read(MovesService.listMoves, { topics: [] }, what, within);
+    const calls = this.#calls;
+    await pollUntilDone(calls.ports, options, async (within) => {
+      const listed = await calls.read(MovesService.listMoves, { topics: [] }, what, within);
       const found = listed.decommissions.find(({ brokerId }) => brokerId === broker);
       if (found !== undefined) {
         options.onProgress?.(listed);
         const stall = found.stalled === '' ? firstStalledMoveText(listed) : `; ${found.stalled}`;
         return `${what}, replicas left: ${found.replicas}${stall}`;
       }
-      const { brokers, controllerId } = await read(AdminService.describeCluster, {}, what, within);
+      const { brokers, controllerId } = await calls.read(
+        AdminService.describeCluster,
+        {},
+        what,
+        within,
+      );
       if (!brokers.some(({ id }) => id === broker)) return undefined;
       // Only the active controller's answer is current.
       if (controllerId < 0) return `${what}: the cluster has no active controller`;

@@ -2,7 +2,6 @@
 import { errorCodeFromWireNumber } from '@relevo/base/errors';
 import { BalancerService, MovesService } from '@relevo/rpc/gen/client/moves';
 import type * as wire from '@relevo/rpc/gen/client/moves';
-import type { ClientPorts } from '@relevo/client-connection/client-ports';
 import { RelevoError, brokerError } from '@relevo/client-connection/errors';
 import {
   checkFunction,
@@ -20,7 +19,7 @@ import {
   checkTopicNameIsString,
 } from './admin-options.ts';
 import type { AdminCallOptions } from './admin-options.ts';
-import type { GroupsAdminRpcCall } from './groups-admin.ts';
+import type { AdminRpcCaller } from './admin-rpc-caller.ts';
 
 export type MovePlan = wire.MovePlan;
 export type PlannedMove = wire.PlannedMove;
@@ -75,22 +74,13 @@ export interface ProgressOptions {
 
 export type MovesWait = ProgressOptions & Pick<MovesQuery, 'topics'>;
 
-/** Calls that the active controller answers, for `admin.moves` and `admin.brokers`. */
-export interface ControllerCalls {
-  readonly ports: ClientPorts;
-  /** Sends a request that modifies the cluster. It is retried, so it must be idempotent. */
-  readonly call: GroupsAdminRpcCall;
-  readonly read: GroupsAdminRpcCall;
-}
-
 const INT32_MAX = 2 ** 31 - 1;
 
-/** All calls reject with UNSUPPORTED_VERSION until every node of the cluster runs a version that can move replicas. */
 export class MovesAdmin {
-  readonly #calls: ControllerCalls;
+  readonly #calls: AdminRpcCaller;
 
   /** Created by `Admin`. */
-  constructor(calls: ControllerCalls) {
+  constructor(calls: AdminRpcCaller) {
     this.#calls = calls;
   }
 

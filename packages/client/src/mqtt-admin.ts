@@ -8,7 +8,7 @@ import { MqttAdminService } from '@relevo/rpc/gen/client/mqtt';
 import { checkedString, checkedInteger } from '@relevo/client-connection/options';
 import { checkAdminCallOptions } from './admin-options.ts';
 import type { AdminCallOptions } from './admin-options.ts';
-import type { ControllerCalls } from './moves-admin.ts';
+import type { AdminRpcCaller } from './admin-rpc-caller.ts';
 
 export interface MqttClientsQuery extends AdminCallOptions {
   /** Only clients whose id or user name contains this text. Default: all. */
@@ -20,10 +20,10 @@ export interface MqttClientsQuery extends AdminCallOptions {
 }
 
 export class MqttAdmin {
-  readonly #calls: ControllerCalls;
+  readonly #calls: AdminRpcCaller;
 
   /** Created by `Admin`. */
-  constructor(calls: ControllerCalls) {
+  constructor(calls: AdminRpcCaller) {
     this.#calls = calls;
   }
 

@@ -17,7 +17,6 @@ import { ADMIN_CALL_TIMEOUT_MS, AdminRpcCaller } from './admin-rpc-caller.ts';
 import { checkAdminCallOptions } from './admin-options.ts';
 import type { AdminCallOptions } from './admin-options.ts';
 import { stringHeaders } from './headers.ts';
-import type { ControllerCalls } from './moves-admin.ts';
 import type { AnyProducerRecord, PreparedRecord } from './producer/prepared-record.ts';
 import { refuseOmittedValue } from './producer/slips.ts';
 import { schemaRegistryOf } from './schemas/registry.ts';
@@ -100,10 +99,10 @@ export async function declareSchedule<Key, Value>(
 }
 
 export class SchedulesAdmin {
-  readonly #calls: ControllerCalls;
+  readonly #calls: AdminRpcCaller;
 
   /** Created by `Admin`. */
-  constructor(calls: ControllerCalls) {
+  constructor(calls: AdminRpcCaller) {
     this.#calls = calls;
   }
 

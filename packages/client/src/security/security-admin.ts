@@ -28,7 +28,7 @@ import {
   checkedNumber,
 } from '@relevo/client-connection/options';
 import type { AdminCallOptions } from '../admin-options.ts';
-import type { ControllerCalls } from '../moves-admin.ts';
+import type { AdminRpcCaller } from '../admin-rpc-caller.ts';
 import { readAuditLog } from './audit-log.ts';
 import type { AuditLogReaderDeps, AuditQuery } from './audit-log.ts';
 import { suggestAclsFromAuditLog } from './suggestions.ts';
@@ -91,11 +91,11 @@ const QUESTION = { user: true, roles: true, host: true, ...CALL } as const;
 
 /** Manages users, ACLs, roles and quotas. A change resolves once all live brokers have applied it. */
 export class SecurityAdmin {
-  readonly #calls: ControllerCalls;
+  readonly #calls: AdminRpcCaller;
   readonly #records: AuditLogReaderDeps;
 
   /** Created by `Admin`. */
-  constructor(calls: ControllerCalls, records: AuditLogReaderDeps) {
+  constructor(calls: AdminRpcCaller, records: AuditLogReaderDeps) {
     this.#records = records;
     this.#calls = calls;
   }
