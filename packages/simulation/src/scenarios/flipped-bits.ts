@@ -21,6 +21,8 @@ import type { LogLine } from '../world/simulation-world.ts';
 const WHOLE_WITHIN_MS = 180_000;
 /** After logging "records arrived damaged", a leader may suppress that message for this long. */
 const QUIET_MS = 11_000;
+/** For this long, the read cache may serve the intact bytes of an earlier read. */
+const CACHED_MS = 2_100;
 const REPLICAS = [
   [0, 1, 2],
   [1, 2, 0],
@@ -93,6 +95,9 @@ export const flippedBitsScenario: Scenario = scriptedScenario(
       );
       const writing = write(prng.integer(0, 10));
       await topic.read(partition);
+      const isNoticed = ({ timeMs, process, level }: LogLine): boolean =>
+        timeMs >= sinceMs && process === simulatedBrokerHost(victim) && level === 'warn';
+      if (!lines.some(isNoticed)) await world.sleep(CACHED_MS).then(() => topic.read(partition));
       if (failsOver) cluster.boot(preferred);
       await writing;
       await cluster.untilFullyHealthy(WHOLE_WITHIN_MS);
