@@ -42,6 +42,8 @@ const unzstd = promisify(zlib.zstdDecompress) as unknown as (
 const PIECE_BYTES_MAX = 1 << 20;
 /** A guess at how much zstd has saved. Each further piece costs a trip to the thread pool. */
 const ZSTD_RATIO = 8;
+/** A frame of zstd begins with this. Deno's zlib stops before the second one. */
+const ZSTD_MAGIC = Buffer.from('28b52ffd', 'hex');
 /** Snappy decompression yields to the event loop after about this many bytes of output. */
 const TURN_BYTES = 1 << 20;
 const SNAPPY_CALL_BYTES = 2048;
@@ -162,14 +164,16 @@ async function gzipDecompress(
   }
 }
 
-/** Decompresses zstd. Like Java, it refuses bytes that follow the last frame. */
+/** Decompresses all frames of zstd. Like Java, it refuses bytes that follow the last one. */
 async function zstdDecompress(bytes: Buffer, maxBytes: number): Promise<Uint8Array> {
   const chunkSize = pieceBytes(ZSTD_RATIO * bytes.length);
   const limits = { maxOutputLength: maxBytes + 1, chunkSize };
   const { buffer, engine } = await unzstd(bytes, { ...limits, info: true });
-  if (engine.bytesWritten < bytes.length)
-    throw malformedCompressionError('zstd', 'bytes follow the last frame');
-  return buffer;
+  const rest = bytes.subarray(engine.bytesWritten);
+  if (rest.length === 0 || buffer.length > maxBytes) return buffer;
+  if (rest.length < bytes.length && rest.subarray(0, 4).equals(ZSTD_MAGIC))
+    return Buffer.concat([buffer, await zstdDecompress(rest, maxBytes - buffer.length)]);
+  throw malformedCompressionError('zstd', 'bytes follow the last frame');
 }
 
 const pieceBytes = (expected: number): number =>
