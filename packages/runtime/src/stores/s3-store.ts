@@ -1,6 +1,8 @@
 /**
- * An object store on S3 or a compatible server. It uses `node:http`, which sends an object's
- * buffers without concatenating them. Uploads carry Content-MD5, which all vendors verify.
+ * An object store on S3 or a compatible server. Uploads carry Content-MD5, which all vendors verify.
+ *
+ * Amazon's libraries find the credentials and sign. Their client would only build the URLs and read
+ * the XML, and costs more CPU for each request, and more memory.
  */
 import { utf8Decode } from '@relevo/base/bytes';
 import { StoreError } from '@relevo/base/object-store';
