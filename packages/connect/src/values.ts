@@ -29,16 +29,10 @@ function parseNumber(digits: string): number | bigint | LosslessNumber {
 }
 
 /** The reverse of `parseJson`. Bytes become base64. */
-export function stringifyJsonLosslessly(value: unknown): string {
-  // We avoid `stringify` of lossless-json, which would mistake any object that has a field named
-  // `isLosslessNumber` for a number.
-  if (typeof value === 'bigint' || value instanceof LosslessNumber) return value.toString();
-  if (value instanceof Uint8Array) return `"${bufferOf(value).toString('base64')}"`;
-  if (Array.isArray(value)) return `[${Array.from(value, stringifyJsonLosslessly).join()}]`;
-  if (!isObject(value)) return JSON.stringify(value) ?? 'null';
-  const fields = Object.entries(value).filter(([, field]) => field !== undefined);
-  return `{${fields.map(([name, field]) => `${JSON.stringify(name)}:${stringifyJsonLosslessly(field)}`).join()}}`;
-}
+export const stringifyJsonLosslessly = (value: unknown): string =>
+  JSON.stringify(value, function (this: Record<string, unknown>, name: string, part: unknown) {
+    return withDigitsAndBytes(part, this[name]);
+  }) ?? 'null';
 
 export const isObject = (value: unknown): value is Record<string, unknown> =>
   typeof value === 'object' &&
