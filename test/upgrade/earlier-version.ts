@@ -46,7 +46,8 @@ export interface EarlierVersion {
   remove(): void;
 }
 
-export function earlierVersion(commit: string): EarlierVersion {
+/** `paths`: further files of the commit. */
+export function earlierVersion(commit: string, paths: readonly string[] = []): EarlierVersion {
   const outer = mkdtempSync(join(tmpdir(), 'relevo-earlier-'));
   symlinkSync(join(ROOT, 'node_modules'), join(outer, 'node_modules'));
   const folder = join(outer, 'sources');
@@ -64,6 +65,7 @@ export function earlierVersion(commit: string): EarlierVersion {
       'proto',
       'package.json',
       'tsconfig.base.json',
+      ...paths,
     ],
     { cwd: ROOT },
   );

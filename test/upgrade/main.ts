@@ -16,6 +16,7 @@ import { LONG_TIMEOUTS, TestCluster } from '../lib/cluster.ts';
 import { WITH_MQTT, mqttPorts } from '../lib/mqtt-ports.ts';
 import { DEADLINE_MS } from '../lib/wait.ts';
 import { untilHandedBack } from '../lib/workload.ts';
+import { recordApplications } from './applications.ts';
 import { recordArchive } from './archive.ts';
 import { recordDelivery } from './delivery.ts';
 import { recordFailover } from './failover.ts';
@@ -31,7 +32,7 @@ import { recordRateLimit } from './rate-limit.ts';
 import { recordSchedules } from './schedules.ts';
 import { filesBelow, writeRecorded } from './recorded-cluster.ts';
 import type { RecordedRecord } from './recorded-cluster.ts';
-import { OPTIONAL_LOGINS, recordSecurity } from './security.ts';
+import { OPTIONAL_LOGINS, recordLogOut, recordSecurity } from './security.ts';
 import { recordUndo } from './undo.ts';
 import { recordContexts, recordSchemas } from './schemas.ts';
 
@@ -44,7 +45,14 @@ const LARGE_BYTES = 8 * 1024 * 1024 + 1;
 // The records are dated 2023.
 const cluster = await TestCluster.start({
   ...WITH_MQTT,
-  settings: { ...LONG_TIMEOUTS, ...LONG_SESSIONS, ...OPTIONAL_LOGINS, 'log.retention.ms': -1 },
+  settings: {
+    ...LONG_TIMEOUTS,
+    'http.api': true,
+    'sasl.plaintext.secrets.allowed': true,
+    ...LONG_SESSIONS,
+    ...OPTIONAL_LOGINS,
+    'log.retention.ms': -1,
+  },
 });
 const relevo = await Relevo.connect({ brokers: cluster.bootstrap });
 try {
@@ -105,6 +113,7 @@ try {
   await recordSchemas(relevo);
   await recordContexts(relevo);
   await recordSecurity(relevo);
+  await recordLogOut(cluster.broker(1).httpAddress);
   await recordRateLimit(relevo);
   await recordOwners(relevo, cluster.bootstrap);
   await recordMqtt(relevo, mqttPorts(cluster)[0]);
@@ -146,6 +155,7 @@ try {
     hasSchedules: true,
     hasSchemas: true,
     hasContexts: true,
+    applications: await recordApplications(),
     archive: await recordArchive(),
     mirror: await recordMirror(),
     failover: await recordFailover(),

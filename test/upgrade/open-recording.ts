@@ -5,6 +5,7 @@ import { expect } from 'vitest';
 import { TestCluster } from '../lib/cluster.ts';
 import { WITH_MQTT, mqttPorts } from '../lib/mqtt-ports.ts';
 import { until } from '../lib/wait.ts';
+import { checkApplications } from './applications.ts';
 import { ARCHIVE, readArchive } from './archive.ts';
 import { DELIVERY, DELIVERY_TOPICS, readDelivery } from './delivery.ts';
 import { FAILOVER, readFailover } from './failover.ts';
@@ -24,22 +25,9 @@ import { OPTIONAL_LOGINS, SECURITY, readSecurity } from './security.ts';
 import { UNDO, readUndo } from './undo.ts';
 import { CONTEXTS, SCHEMAS, readContexts, readSchemas } from './schemas.ts';
 
-const FOLDER = join(import.meta.dirname, 'recordings');
+export const FOLDER = join(import.meta.dirname, 'recordings');
 
 export const RECORDINGS = recordingsIn(FOLDER).map((path) => basename(path));
-/** The released levels 0, 5, 11, 15, 20 and 22, and the newest. The others are opened by a long test. */
-export const MAIN_RECORDINGS = [
-  ...new Set([
-    'level-00-ba7d2a1.json.gz',
-    'level-00-f1da571.json.gz',
-    'level-05-8348b10d.json.gz',
-    'level-11-63c91b85.json.gz',
-    'level-15-d91ef662.json.gz',
-    'level-20-525a5c3f2.json.gz',
-    'level-22-eb8711770.json.gz',
-    ...RECORDINGS.slice(-1),
-  ]),
-];
 /** A recent recording has several clusters, and takes over a minute on an idle machine. */
 export const OPENING_MS_MAX = 300_000;
 /** The recorded records and offsets are older than the default retention. */
@@ -141,6 +129,7 @@ export async function openRecording(name: string): Promise<void> {
   } finally {
     await cluster.destroy();
   }
+  if (earlier.applications !== undefined) await checkApplications(earlier.applications);
   if (earlier.archive !== undefined) expect(await readArchive(earlier.archive)).toEqual(ARCHIVE);
   if (earlier.mirror !== undefined) expect(await readMirror(earlier.mirror)).toEqual(MIRROR);
   if (earlier.failover !== undefined)

@@ -65,6 +65,8 @@ export interface RecordedCluster {
   readonly hasContexts?: boolean;
   readonly archive?: RecordedArchive;
   readonly mirror?: RecordedMirror;
+  /** See `applications.ts`. */
+  readonly applications?: RecordedCluster['files'];
   /** See `failover.ts`. */
   readonly failover?: RecordedCluster['files'];
   /** Path below the cluster's directory → content in base64. */

@@ -2,6 +2,7 @@
 import { Relevo } from '@relevo/client';
 import { AUDIT_TOPIC } from '@relevo/domain/audit-event';
 import type { AuditEvent } from '@relevo/domain/audit-event';
+import { basicLogin, httpClient } from '../lib/http.ts';
 
 /** Users may log in and need rights. Clients without a login may do everything. */
 export const OPTIONAL_LOGINS = {
@@ -33,6 +34,13 @@ export async function recordSecurity(relevo: Relevo): Promise<void> {
   await security.deleteUser({ user: 'deleted' });
   await security.setQuotas({ quotas: [QUOTA] });
   await auditedKinds(relevo);
+}
+
+/** Leaves an `endedSession` record in the metadata. Its token soon expires, so nothing reads it back. */
+export async function recordLogOut(address: string): Promise<void> {
+  const as = (headers) => httpClient([address], { headers });
+  const { token } = await as(basicLogin('ann', password)).ok('POST /v1/session');
+  await as({ authorization: `Bearer ${token}` }).ok('DELETE /v1/session');
 }
 
 export async function readSecurity(relevo: Relevo, bootstrap: readonly string[]) {

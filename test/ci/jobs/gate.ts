@@ -17,7 +17,7 @@ export const GATE: readonly Job[] = [
   }),
   job('format', [10, 'spare'], 'npm run check -- format', { covers: ALL }),
   // These three leave cores idle, so they come first, while the spare jobs can use them.
-  tests('stored-data', [190, 0.8], 'operations test/cluster/upgrades/', {
+  tests('stored-data', [295, 0.9], 'operations test/cluster/upgrades/', {
     covers: [...BROKERS, ...RECORDINGS],
     guardsData: true,
   }),

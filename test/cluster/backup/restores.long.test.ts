@@ -153,7 +153,7 @@ test('a ledger of 90 days outlives the default retention of the new cluster', as
 });
 
 test('the plan for a point of an earlier version names the topics that retention will shorten', async () => {
-  const { archive } = readRecorded(join(ROOT, 'test/upgrade/recordings/level-13-9ded6ebe.json.gz'));
+  const { archive } = readRecorded(join(ROOT, 'test/upgrade/recordings/level-15-cb5b4500.json.gz'));
   const root = storeDirectory();
   unpackRecorded({ files: archive.store }, root);
   const secret = join(root, 'secret');

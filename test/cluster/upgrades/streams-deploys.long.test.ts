@@ -1,25 +1,32 @@
-/** The last release stores no revisions of a topology. Its applications go on, and are still kept apart from a moved step. */
+/** Applications of earlier releases go on, and are still kept apart from a moved step. Release 0.4 stored no revisions of a topology. */
 import { join } from 'node:path';
 import * as client from '@relevo/client';
 import * as library from '@relevo/streams';
 import { startCluster } from '@relevo/testing';
 import { afterAll, beforeAll, describe, expect, onTestFinished, test } from 'vitest';
 import { until } from '../../lib/wait.ts';
-import { earlierWriter, hasCommit } from '../../upgrade/earlier-version.ts';
+import {
+  PREVIOUS_COMMIT,
+  RELEASES,
+  earlierVersion,
+  earlierWriter,
+  hasCommit,
+} from '../../upgrade/earlier-version.ts';
 
-const RELEASE = 'c9d8120b9';
 const json = { value: client.serializers.json() };
 
-describe.skipIf(!hasCommit(RELEASE))('an application of the last release', () => {
+describe.skipIf(!hasCommit(RELEASES[20]))('an application of an earlier release', () => {
   let cluster;
   let earlier;
   let relevo: client.Relevo;
-  const releases = { old: undefined, new: { ...client, ...library } };
+  const releases = { older: undefined, old: undefined, new: { ...client, ...library } };
 
   beforeAll(async () => {
-    earlier = earlierWriter(RELEASE);
-    const load = (name) => import(join(earlier.folder, 'packages', name, 'dist/index.js'));
-    releases.old = { ...(await load('client')), ...(await load('streams')) };
+    earlier = { older: earlierWriter(RELEASES[20]), old: earlierVersion(PREVIOUS_COMMIT) };
+    for (const [release, { folder }] of Object.entries(earlier)) {
+      const load = (name) => import(join(folder, 'packages', name, 'dist/index.js'));
+      releases[release] = { ...(await load('client')), ...(await load('streams')) };
+    }
     cluster = await startCluster({ brokers: 1 });
     relevo = await client.Relevo.connect({ bootstrap: cluster.bootstrap, logLevel: 'silent' });
   });
@@ -27,7 +34,7 @@ describe.skipIf(!hasCommit(RELEASE))('an application of the last release', () =>
   afterAll(async () => {
     await relevo?.close();
     await cluster?.stop();
-    earlier?.remove();
+    for (const one of Object.values(earlier ?? {})) one.remove();
   });
 
   /** Sums prices with their tax, which is added before or after the repartition topic. */
@@ -35,7 +42,7 @@ describe.skipIf(!hasCommit(RELEASE))('an application of the last release', () =>
     const { Relevo, streams } = releases[release];
     const own = await Relevo.connect({ bootstrap: cluster.bootstrap, logLevel: 'silent' });
     onTestFinished(() => own.close());
-    const app = streams({ id, stateDir: join(earlier.folder, 'state') });
+    const app = streams({ id, stateDir: join(earlier.old.folder, 'state') });
     const tax = (stream, isHere) => (isHere ? stream.map((price) => price + 20) : stream);
     const joined = tax(
       app.stream(id).keyBy(() => 'all'),
@@ -98,7 +105,7 @@ describe.skipIf(!hasCommit(RELEASE))('an application of the last release', () =>
   test('has its waiting records taken over, but not by a moved step', async () => {
     const id = 'waiting';
     await order(id);
-    await expect((await launch('old', id, { isBroken: true })).running).rejects.toThrow('a bug');
+    await expect((await launch('older', id, { isBroken: true })).running).rejects.toThrow('a bug');
     await expect(start('new', id, { taxesFirst: false })).rejects.toThrow(/records wait/);
     const app = await start('new', id);
     await until('the sum', async () => (await app.store('sum').get('all')) === 1_200);

@@ -2,12 +2,20 @@
 import { appendFileSync, readFileSync } from 'node:fs';
 import { expect, test, vi } from 'vitest';
 import { TestCluster } from '../../lib/cluster.ts';
-import { MAIN_RECORDINGS, OPENING_MS_MAX, openRecording } from '../../upgrade/open-recording.ts';
+import { RELEASES } from '../../upgrade/earlier-version.ts';
+import { OPENING_MS_MAX, RECORDINGS, openRecording } from '../../upgrade/open-recording.ts';
 
 // A cluster mostly waits for its elections, so two at a time keep the gate within its minutes.
 vi.setConfig({ maxConcurrency: 2 });
 
-test.concurrent.each(MAIN_RECORDINGS)('%s', openRecording, OPENING_MS_MAX);
+test('each release is recorded at its own commit', () => {
+  const names = Object.entries(RELEASES).map(
+    ([level, commit]) => `level-${level.padStart(2, '0')}-${commit}.json.gz`,
+  );
+  expect(RECORDINGS.slice(0, names.length)).toEqual(names);
+});
+
+test.concurrent.each(RECORDINGS)('%s', openRecording, OPENING_MS_MAX);
 
 test('a node that does not support what the cluster uses exits with one line', async () => {
   const cluster = await TestCluster.start();

@@ -5,6 +5,7 @@
 import { Buffer } from 'node:buffer';
 import { parentDirectoryOf } from '@relevo/log/files/checkpoint-file';
 import { LIVENESS_TIMEOUT_MS } from '../cluster/simulated-cluster.ts';
+import type { SimulatedCluster } from '../cluster/simulated-cluster.ts';
 import type { SimulationWorld } from '../world/simulation-world.ts';
 import type { OldReleaseClusterData, OldReleaseRecording } from './recording-format.ts';
 import { keepRemovingThrottles } from './steps/moves.ts';
@@ -14,15 +15,24 @@ import type { SwarmCluster } from './swarm-cluster.ts';
 
 const GROUP = 'readers';
 
-/** Writes the saved data directories of an earlier release to the nodes' simulated disks, and syncs them. */
+/** Gives the nodes the data of an earlier release, and tells the checkers. */
 export function unpackOldReleaseData(
   world: SimulationWorld,
   recording: OldReleaseRecording,
   cluster: SwarmCluster,
 ): void {
-  const { commit, files, hasDelivery } = recording;
+  const { commit, hasDelivery } = recording;
   world.note('phase', 'scenario', `the data directories are from commit ${commit}`);
   if (hasDelivery === true) cluster.outdated.clear();
+  writeOldReleaseData(recording, cluster);
+  cluster.monitor.partitions.inherit();
+}
+
+/** Writes the saved data directories to the nodes' simulated disks, and syncs them. */
+export function writeOldReleaseData(
+  { files }: OldReleaseRecording,
+  cluster: SimulatedCluster,
+): void {
   for (const [name, content] of Object.entries(files)) {
     const [node = '', ...below] = name.split('/');
     const { disk, dataDir } = cluster.replica(Number(node.replace('broker-', '')));
@@ -37,7 +47,6 @@ export function unpackOldReleaseData(
     for (let at = path; at !== ''; at = parentDirectoryOf(at))
       port.syncDirectoryNow(parentDirectoryOf(at) || '/');
   }
-  cluster.monitor.partitions.inherit();
 }
 
 /** Cuts the power of some nodes, up to twice, in the first moments after their start. */
@@ -66,7 +75,7 @@ export async function finishOldReleaseReassignments(swarm: SwarmContext): Promis
 
 /** Rejects unless the cluster returns the recorded records and offsets. */
 export async function checkOldReleaseDataReadable(
-  { world, client }: SwarmContext,
+  { world, client }: Pick<SwarmContext, 'world' | 'client'>,
   recording: OldReleaseRecording,
 ): Promise<void> {
   const missing = new Map(recording.records.map((record) => [placeOf(record), record.value]));

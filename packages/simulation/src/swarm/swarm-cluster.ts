@@ -34,7 +34,7 @@ const OLD_FEATURES = new Map([
   [METADATA_VERSION, { min: OLDEST_RUNNING_LEVEL, max: OLDEST_RUNNING_LEVEL }],
 ]);
 /** Settings for a cluster that starts on recorded data directories, whose old records must not expire. */
-const RECORDED_SETTINGS = {
+export const RECORDED_SETTINGS: Readonly<Record<string, string>> = {
   'cluster.id': 'test-cluster',
   'log.retention.ms': '-1',
   'offsets.retention.minutes': String(2 ** 31 - 1),
