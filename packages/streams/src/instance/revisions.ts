@@ -44,7 +44,7 @@ export async function admitTopologyRevision(
 ): Promise<TopologyRevision[]> {
   const own = topologyRevisionOf(next);
   if (stored === undefined) return [own];
-  // An older release stores no revisions, and its member ids name none.
+  // Releases before 0.5 stored no revisions.
   const { revisions = [{ id: '', steps: stored.steps, drained: [] }] } = stored;
   const others = revisions.filter(({ id }) => id !== own.id);
   const crossed = others.flatMap((revision) =>
@@ -121,13 +121,11 @@ async function untilApart(
   }
 }
 
-/** The members to which this instance must yield. One that has joined later yields itself, unless it runs an older release. */
+/** The members to which this instance must yield. One that has joined later yields itself. */
 function rivalsOf(
   { members }: GroupMembersAndOffsets,
   ownId: string | undefined,
 ): GroupMembersAndOffsets['members'] {
   const { joinedMs: ownMs = Infinity } = members.find(({ memberId }) => memberId === ownId) ?? {};
-  return members.filter(
-    ({ memberId, joinedMs }) => joinedMs <= ownMs || topologyRevisionIdOf(memberId) === '',
-  );
+  return members.filter(({ joinedMs }) => joinedMs <= ownMs);
 }

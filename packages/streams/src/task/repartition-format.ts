@@ -6,8 +6,8 @@
  *   announcement    writer,watermark,progress,
  *
  * `progress` is 1 if the task has read all its input, or else the event time it has reached, or 0.
- * A zero before `writer` is a flag that older releases ignore. In an event, it marks the timestamp
- * as an outlier. In an announcement, it says that the task's release can merge events by time.
+ * A zero before `writer` marks an event's timestamp as an outlier. Announcements always have it:
+ * without it, an instance of 0.5 would stop merging events by time.
  */
 import { NO_EVENT_TIME } from '../operators/operator.ts';
 import type { StreamEvent } from '../operators/operator.ts';
@@ -30,7 +30,6 @@ export interface WatermarkAnnouncement {
   readonly watermarkMs: number;
   /** The event time up to which the upstream task has read its inputs, or Infinity if it has read them all. */
   readonly reachedMs: number;
-  readonly isLegacy: boolean;
 }
 
 const WRITERS_MAX = 100_000;
@@ -63,7 +62,7 @@ export function decodeRepartitionMessage(
   if (Number.isNaN(third) || writer < 0 || writer >= WRITERS_MAX) return undefined;
   if (cursor.at === text.length) {
     const reachedMs = third === 1 ? Infinity : third || NO_EVENT_TIME;
-    return { kind: 'announcement', writer, watermarkMs, reachedMs, isLegacy: !hasFlag };
+    return { kind: 'announcement', writer, watermarkMs, reachedMs };
   }
   const partitionTimeMs = watermarkMs + nextInteger(cursor);
   if (Number.isNaN(partitionTimeMs) || text[cursor.at] !== '=') return undefined;

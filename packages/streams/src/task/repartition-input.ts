@@ -34,7 +34,6 @@ export class RepartitionInput implements TaskInput {
   readonly #node: TopologyStepNode;
   readonly #queues: UpstreamQueues;
   readonly #planned: ReadonlySet<UpstreamTask>;
-  readonly #startedMs: number;
   readonly #leaseMs: number;
   #timeMs: number;
   #next: { readonly writer: UpstreamTask; readonly event: StreamEvent } | undefined;
@@ -59,7 +58,6 @@ export class RepartitionInput implements TaskInput {
     this.#node = node;
     this.#queues = new UpstreamQueues(source, task, writers);
     this.#planned = new Set(writers.slice(0, count));
-    this.#startedMs = task.wallMs;
     this.#leaseMs = RENEWALS_PER_LEASE * watermarkResendIntervalMs(task, count, stage.partitions);
     this.#timeMs = timeMs;
     if (count > MERGED_UPSTREAM_TASKS_MAX)
@@ -96,7 +94,8 @@ export class RepartitionInput implements TaskInput {
   peek(): StreamEvent | 'skipped' | undefined {
     if (this.#next !== undefined) return this.#next.event;
     const queues = this.#queues;
-    const isMerged = this.#ordersByEventTime();
+    // The events of more upstream tasks are taken in the order of their offsets.
+    const isMerged = queues.writers.length <= MERGED_UPSTREAM_TASKS_MAX;
     for (let reads = 0; reads < READS_MAX; reads++) {
       const oldest = this.#oldest(isMerged);
       const first = oldest?.queue.peek();
@@ -130,27 +129,9 @@ export class RepartitionInput implements TaskInput {
     this.#node.emitWatermark(this.#timeMs);
   }
 
-  /** Whether to order events by time, not offset. False if upstream tasks are too many or run an older release. */
-  #ordersByEventTime(): boolean {
-    const { writers } = this.#queues;
-    for (const writer of writers) if (this.#isStillLegacy(writer)) return false;
-    return writers.length <= MERGED_UPSTREAM_TASKS_MAX;
-  }
-
-  /**
-   * Whether an upstream task runs an older release of this library. The flag from the committed
-   * offset's metadata may predate an upgrade. So it counts only if the task confirms it, or if the
-   * task stays silent for `#leaseMs` after our start.
-   */
-  #isStillLegacy(writer: UpstreamTask): boolean {
-    if (!writer.isLegacy || !this.#planned.has(writer)) return false;
-    return writer.heardMs > -Infinity || this.#node.task.wallMs - this.#startedMs > this.#leaseMs;
-  }
-
   #isAwaited(writer: UpstreamTask): boolean {
     if (this.isLoop) return false;
-    const isCurrent =
-      this.#node.task.wallMs - writer.heardMs <= this.#leaseMs || this.#isStillLegacy(writer);
+    const isCurrent = this.#node.task.wallMs - writer.heardMs <= this.#leaseMs;
     // If the upstream task has reported its progress recently, wait for it unless it has caught up.
     // Without a recent report, wait for it as long as it is part of the current topology.
     return isCurrent ? !writer.isCaughtUp : this.#planned.has(writer);

@@ -16,8 +16,8 @@ interface Stored {
   /** For each upstream task, the offset after its last processed event, relative to the committed offset. */
   readonly taken?: readonly number[];
   readonly caughtUp?: string;
-  /** One character per upstream task: `1` if it runs an older release, whose events cannot be merged by time. */
-  readonly legacy?: string;
+  /** Always empty. Without it, an instance of 0.5 would stop merging events by time. */
+  readonly legacy?: '';
 }
 
 /** Offset metadata longer than this is written without watermarks, to fit in `offset.metadata.max.bytes`. */
@@ -28,15 +28,13 @@ export function encodeUpstreamProgress(
   offset: number,
   writers: readonly UpstreamTask[],
 ): string {
-  const flags = (name: 'isCaughtUp' | 'isLegacy'): string =>
-    writers.map((writer) => Number(writer[name])).join('');
   const taken = writers.map((writer) => Math.max(0, writer.taken - offset));
   const lead = writers.map(({ timeMs }) => timeMs - time);
   const hasGaps = taken.some((count) => count > 0);
   const needed: Stored = {
     time,
-    caughtUp: flags('isCaughtUp'),
-    legacy: writers.some(({ isLegacy }) => isLegacy) ? flags('isLegacy') : '',
+    caughtUp: writers.map(({ isCaughtUp }) => Number(isCaughtUp)).join(''),
+    legacy: '',
     ...(hasGaps && { ahead: null, taken }),
   };
   const text = JSON.stringify({ ...needed, ...(hasGaps ? { lead } : { ahead: lead }) });
@@ -49,12 +47,11 @@ export function decodeUpstreamProgress(
   count: number,
 ): { readonly timeMs: number; readonly writers: UpstreamTask[] } {
   const stored: Stored = parseEventTimeOffsetMetadata(metadata);
-  const { time = NO_EVENT_TIME, caughtUp = '', legacy = '1'.repeat(caughtUp.length) } = stored;
+  const { time = NO_EVENT_TIME, caughtUp = '' } = stored;
   const writers = Array.from({ length: Math.max(count, caughtUp.length) }, (_, index) => {
     const writer = new UpstreamTask(time + ((stored.ahead ?? stored.lead)?.[index] ?? 0));
     writer.from = writer.taken = offset + (stored.taken?.[index] ?? 0);
     writer.isCaughtUp = caughtUp[index] === '1';
-    writer.isLegacy = legacy[index] === '1';
     return writer;
   });
   return { timeMs: time, writers };

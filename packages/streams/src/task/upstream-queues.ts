@@ -35,7 +35,6 @@ export class UpstreamTask {
   watermarkMs: number;
   reachedMs: number = NO_EVENT_TIME;
   isCaughtUp = false;
-  isLegacy = false;
   /** When we last read a progress record from this upstream task. Records from before our start do not count. */
   heardMs: number = -Infinity;
 
@@ -143,13 +142,12 @@ export class UpstreamQueues {
 
   #applyAnnouncement(
     writer: UpstreamTask,
-    { watermarkMs, reachedMs, isLegacy }: WatermarkAnnouncement,
+    { watermarkMs, reachedMs }: WatermarkAnnouncement,
     offset: number,
   ): void {
     writer.watermarkMs = Math.max(writer.watermarkMs, watermarkMs);
     writer.isCaughtUp = reachedMs === Infinity;
     writer.reachedMs = writer.isCaughtUp ? NO_EVENT_TIME : reachedMs;
-    writer.isLegacy = isLegacy;
     if (offset >= (this.#endAtStart ?? Infinity)) writer.heardMs = this.#task.wallMs;
   }
 
