@@ -91,8 +91,12 @@ describe.skipIf('missing' in found)("Kafka's share consumer", () => {
   });
 
   test('accepts, releases, rejects and renews; failed jobs become dead letters', async () => {
-    const dead = await stage.newTopic();
-    const config = { 'errors.deadletterqueue.topic.name': dead, 'share.delivery.count.limit': '2' };
+    const dead = await stage.newTopic(1, { 'errors.deadletterqueue.group.enable': 'true' });
+    const config = {
+      'errors.deadletterqueue.topic.name': dead,
+      'errors.deadletterqueue.copy.record.enable': 'true',
+      'share.delivery.count.limit': '2',
+    };
     const worker = await join(await newQueue(['good', 'bad', 'slow'], 1, config), EXPLICIT);
     expect(await worker.next()).toEqual(['good#1', 'bad#1', 'slow#1']);
     expect(await worker.commit('ACCEPT', 'REJECT', 'RENEW')).toEqual([]);

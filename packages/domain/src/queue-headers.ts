@@ -70,6 +70,13 @@ export const DEAD_LETTER_HEADERS = {
   lastError: 'relevo-dead-letter-last-error',
 } as const;
 
+/** A dead letter also has the headers of Kafka's share groups (KIP-1191), whose names start with this. */
+export const KAFKA_DEAD_LETTER_HEADER_PREFIX = '__dlq.errors.';
+
+/** Whether a header is one of those that a queue adds to a dead letter. */
+export const isQueueDeadLetterHeader = (name: string): boolean =>
+  name.startsWith(DEAD_LETTER_HEADER_PREFIX) || name.startsWith(KAFKA_DEAD_LETTER_HEADER_PREFIX);
+
 export type DeadLetterReason = 'rejected' | 'out-of-attempts';
 
 /** The warning for whoever combines order per key with several topics, such as one topic for each priority. */

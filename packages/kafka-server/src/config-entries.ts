@@ -61,7 +61,8 @@ const BROKER_NAMES: Readonly<Record<string, string>> = {
   'max.message.bytes': 'message.max.bytes',
 };
 /** Matches the settings that have the same name for topics and for brokers. */
-const SAME_NAME = /^(compression|flush\.mode|group|min\.insync|unclean|remote|leader|follower)/;
+const SAME_NAME =
+  /^(compression|flush\.mode|group|max\.decompressed|min\.insync|unclean|remote\.(?!copy)|leader|follower)/;
 
 const brokerNameOf = (name: string): string =>
   BROKER_NAMES[name] ?? (SAME_NAME.test(name) ? name : `log.${name}`);

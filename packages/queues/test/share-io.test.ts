@@ -132,6 +132,12 @@ test('dead letters wait for their topic, and tell what happened', () =>
       'relevo-dead-letter-reason': 'out-of-attempts',
       'relevo-dead-letter-first-error': 'timeout',
       'relevo-dead-letter-last-error': 'no route',
+      '__dlq.errors.topic': 'jobs',
+      '__dlq.errors.partition': '0',
+      '__dlq.errors.offset': '0',
+      '__dlq.errors.group': GROUP,
+      '__dlq.errors.delivery.count': '2',
+      '__dlq.errors.message': 'Offset delivery count exceeded the threshold.',
     });
     expect(others).toMatchObject([
       { value: 'bad', headers: { 'relevo-dead-letter-reason': 'rejected' } },

@@ -44,6 +44,8 @@ export interface BatchLimits {
   readonly records: 'whole' | 'thinned';
   /** Records without a key are refused. Default: false. */
   readonly needsKeys?: boolean;
+  /** The largest record of a compressed batch, without its length field. Default: no limit. */
+  readonly decompressedRecordBytesMax?: number | undefined;
   /** The time now, to check `relevo-deliver-at` headers. Default: they are not checked. */
   readonly wallMs?: number;
   /** The earliest record timestamp that a producer may send; -1 (none) is always allowed. Default: no extra limit. */
@@ -231,13 +233,14 @@ export class DecompressedRecordsCheck {
 function walk(
   bytes: Uint8Array,
   end: number,
-  { recordCount, baseTimestamp }: BatchHeader,
+  { recordCount, baseTimestamp, compression }: BatchHeader,
   limits: BatchLimits,
   found: Findings,
   to: number,
 ): void {
   const whole = limits.records === 'whole';
   const needsKeys = limits.needsKeys === true;
+  const lengthMax = compression === 'none' ? end : (limits.decompressedRecordBytesMax ?? end);
   const checksTimes = whole && limits.logAppendTimeMs === undefined;
   const earliestMs = Math.max(limits.earliestMs ?? -Infinity, TIMESTAMP_MIN_MS);
   const latestMs = Math.min(limits.latestMs ?? Infinity, TIMESTAMP_MAX_MS);
@@ -247,6 +250,7 @@ function walk(
     const length = readVarint(bytes, end, index);
     const recordEnd = cursor.at + length;
     if (length < 1 || recordEnd > end) refuse('BAD_LENGTH', index, `length ${length}`);
+    if (length > lengthMax) refuseTooLarge(index, length, lengthMax);
     if (bytes[cursor.at++] !== 0) refuse('BAD_RECORD', index, 'attributes are set');
     const timestampDelta = readVarlong(bytes, recordEnd, index);
     const timestamp = baseTimestamp + timestampDelta;
@@ -349,6 +353,9 @@ function correctHeader(
 function refuse(code: BatchErrorCode, index: number, what: string): never {
   throw new BatchError(code, `record ${index}: ${what}`, { records: [index] });
 }
+
+const refuseTooLarge = (index: number, bytes: number, bytesMax: number): never =>
+  refuse('BAD_RECORD', index, `${bytes} bytes, but max.decompressed.message.bytes is ${bytesMax}`);
 
 /** A key or a value: a length, -1 for null, and the bytes. Returns the length. */
 function skipField(bytes: Uint8Array, end: number, index: number): number {

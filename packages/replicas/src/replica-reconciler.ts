@@ -615,6 +615,7 @@ const logConfigOf = (
   retentionMs: hasRetention(settings) ? settings.retentionMs : -1,
   retentionBytes: hasRetention(settings) ? settings.retentionBytes : -1,
   maxMessageBytes: settings.maxMessageBytes,
+  decompressedRecordBytesMax: settings.maxDecompressedMessageBytes,
   timestampType: settings.messageTimestampType,
   timestampAfterMaxMs: settings.messageTimestampAfterMaxMs,
   timestampBeforeMaxMs: settings.messageTimestampBeforeMaxMs,

@@ -7,6 +7,8 @@ import type { ProducerEpoch, ProducerId } from '@relevo/base/ids';
 import { Relevo } from '@relevo/client';
 import {
   FetchApi,
+  ApiVersionsApi,
+  DeleteGroupsApi,
   FindCoordinatorApi,
   InitProducerIdApi,
   ListGroupsApi,
@@ -15,7 +17,9 @@ import {
   OffsetCommitApi,
   OffsetFetchApi,
   ProduceApi,
+  TxnOffsetCommitApi,
 } from '@relevo/kafka-protocol/gen/apis';
+import { apiVersionsRequest } from '@relevo/kafka-protocol/gen/api-versions-request';
 import { fetchPartition, fetchRequest, fetchTopic } from '@relevo/kafka-protocol/gen/fetch-request';
 import { findCoordinatorRequest } from '@relevo/kafka-protocol/gen/find-coordinator-request';
 import { initProducerIdRequest } from '@relevo/kafka-protocol/gen/init-producer-id-request';
@@ -46,7 +50,7 @@ import { decodeRecords } from '@relevo/record/records';
 import { crc32c } from '@relevo/runtime/crc32c';
 import { startCluster } from '@relevo/testing';
 import type { TestCluster } from '@relevo/testing';
-import { afterAll, beforeAll, expect, test } from 'vitest';
+import { afterAll, beforeAll, expect, onTestFinished, test } from 'vitest';
 import { KafkaConnection } from '../../lib/kafka-connection.ts';
 import { until } from '../../lib/wait.ts';
 
@@ -127,6 +131,30 @@ test('see a cluster of one broker', async () => {
     errorCode: 0,
   });
   client.close();
+});
+
+async function versionsAt(at: string, expected = {}) {
+  const client = await KafkaConnection.open(at);
+  onTestFinished(() => client.close());
+  const named = { clientSoftwareName: 'test', clientSoftwareVersion: '1', ...expected };
+  const { errorCode, apiKeys } = await client.call(ApiVersionsApi, apiVersionsRequest(named), 5);
+  const maxOf = ({ key }) => apiKeys.find(({ apiKey }) => apiKey === key)?.maxVersion;
+  return errorCode || [TxnOffsetCommitApi, DeleteGroupsApi].map(maxOf);
+}
+
+test('are not sent back to their bootstrap, whichever broker they reach', async () => {
+  const { clusterId } = await relevo.admin.describeCluster();
+  for (const { kafkaAddress } of cluster.brokers) {
+    expect(await versionsAt(kafkaAddress, { clusterId, nodeId: 1 })).toEqual([6, 3]);
+    expect(await versionsAt(kafkaAddress, { clusterId, nodeId: 2 })).toBe(129);
+  }
+});
+
+test('are offered only what a broker of 0.5 can be asked, until the level has risen', async () => {
+  const settings = { 'kafka.proxy': address, 'metadata.version.max': 22 };
+  const held = await startCluster({ brokers: 1, settings });
+  onTestFinished(() => held.stop());
+  expect(await versionsAt(held.brokers[0].kafkaAddress)).toEqual([5, 2]);
 });
 
 test('write and read all partitions, each record once, although leaders die', async () => {

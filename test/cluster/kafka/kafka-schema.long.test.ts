@@ -18,7 +18,7 @@ import { kafkaClassPath } from '../../bench/kafka.ts';
 type Value = string | number;
 
 /** The schema and the recorded examples are those of this release. */
-const SCHEMA_RELEASE = '4.3.0';
+const SCHEMA_RELEASE = '4.4.0';
 
 let classPath = '';
 let whyNot = '';

@@ -75,6 +75,7 @@ export const DIFFERENCES: readonly Difference[] = [
       /^batches (header baseOffset=|size: the segment|times with log append time: marked)/,
       onlyKafkaRefuses,
     ],
+    [/^batches lz4: an empty first block/, onlyKafkaRefuses],
     [/^OffsetCommit v8 consumer/, onlyKafkaRefuses],
     [/^Share\w+ .*(memberId=2\d\d long|memberEpoch=-1)/, onlyKafkaRefuses],
   ),
@@ -230,7 +231,7 @@ export const SURVEY_DIFFERENCES: readonly Difference[] = [
   // Kafbat UI 1.5 knows the levels up to 29.
   ...rows('The feature `metadata.version`', [
     /^ApiVersions /,
-    (kafka, relevo) => kafka.replaceAll('Level=30', 'Level=28') === relevo,
+    (kafka, relevo) => kafka.replaceAll('Level=33', 'Level=28') === relevo,
   ]),
   ...rows('Fields beside an error', [
     /an empty cluster: internal topics$/,

@@ -34,6 +34,7 @@ export class Scene {
   readonly name: string;
   readonly group: string;
   readonly transactionalId: string;
+  clusterId = 'unknown';
   topic = '';
   topicId = 'AAAAAAAAAAAAAAAAAAAAAg';
   memberId = '';

@@ -2,7 +2,7 @@
 import { utf8Decode, utf8Encode } from '@relevo/base/bytes';
 import { sha256Hex } from '@relevo/base/sha256';
 import { PIPELINE_GROUP_SUFFIX } from '@relevo/domain/pipeline-status';
-import { DEAD_LETTER_HEADER_PREFIX } from '@relevo/domain/queue-headers';
+import { DEAD_LETTER_HEADER_PREFIX, isQueueDeadLetterHeader } from '@relevo/domain/queue-headers';
 
 const PREFIXES = [DEAD_LETTER_HEADER_PREFIX, 'dead-letter.'];
 
@@ -46,8 +46,8 @@ export function parseDeadLetterHeaders({
     /^\d{1,15}$/.test(read(name)) ? Number(read(name)) : -1;
   if (read('topic') === '' || number('partition') < 0) return undefined;
   // Consumers and sinks keep the headers of an earlier dead letter, and begin their own with the topic.
-  const own =
-    prefix === DEAD_LETTER_HEADER_PREFIX ? headers : headers.slice(headers.indexOf(origin));
+  const isOfQueue = prefix === DEAD_LETTER_HEADER_PREFIX;
+  const own = isOfQueue ? headers : headers.slice(headers.indexOf(origin));
   const pipeline = read('pipeline', own);
   return {
     group: read('group'),
@@ -57,7 +57,9 @@ export function parseDeadLetterHeaders({
     offset: number('offset'),
     error: read('error') || read('last-error') || read('reason'),
     attempts: Math.max(0, number('attempts')),
-    headers: headers.filter(({ key }) => !key.startsWith(prefix)),
+    headers: headers.filter(({ key }) =>
+      isOfQueue ? !isQueueDeadLetterHeader(key) : !key.startsWith(prefix),
+    ),
   };
 }
 

@@ -42,6 +42,9 @@ export const KEPT_WORK_LEVEL = 23;
 /** From this feature level on, all brokers enforce subnets in ACLs, and refuse tokens that were logged out. */
 export const SUBNETS_AND_LOG_OUTS_LEVEL = 23;
 
+/** From this feature level on, all brokers know the versions of requests that Kafka 4.4 has added. */
+export const KAFKA_4_4_LEVEL = 23;
+
 /** Whether the cluster writes a history into its folder in the object store, which needs `folderTenure` records. */
 export const supportsFolderHistory = ({
   features,

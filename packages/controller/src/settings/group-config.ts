@@ -50,6 +50,15 @@ interface ShareRow extends SettingDefinition {
 }
 
 export const SHARE_SETTING_DEFINITIONS = {
+  deadLetterCopies: {
+    name: 'errors.deadletterqueue.copy.record.enable',
+    schema: settingOfKind({ type: 'text' }).default('true'),
+    syntax: {
+      parse: (text: string): string | undefined => (/^true$/i.test(text) ? 'true' : undefined),
+      valid: 'true, because a redrive needs the record',
+    },
+    text: 'A dead letter always has the key, value and headers of its record.',
+  },
   deadLetterTopic: {
     name: DEAD_LETTER_SETTING,
     schema: settingOfKind({ type: 'text' }).default(''),

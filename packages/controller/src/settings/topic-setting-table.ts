@@ -144,6 +144,11 @@ export const TOPIC_SETTING_DEFINITIONS = {
     schema: integerSettingSchema(1, SAFE_MAX).default(Number.MAX_SAFE_INTEGER),
     text: 'Records of a compacted topic are compacted at this age, even if only few are new.',
   },
+  maxDecompressedMessageBytes: {
+    name: 'max.decompressed.message.bytes',
+    schema: integerSettingSchema(1, INT32_MAX - 8).default(INT32_MAX - 8),
+    text: 'Maximum size of each record in a compressed batch, after decompression. Stored records are not checked.',
+  },
   maxMessageBytes: {
     name: 'max.message.bytes',
     schema: integerSettingSchema(0, INT32_MAX, { most: BATCH_BYTES_MAX }).default(MIB + 12),

@@ -6,12 +6,18 @@ export interface ApiVersionsRequest {
   readonly clientSoftwareName: string;
   /** From version 3. */
   readonly clientSoftwareVersion: string;
+  /** From version 5. */
+  readonly clusterId: string | null;
+  /** From version 5. */
+  readonly nodeId: number;
 }
 
 /** Missing fields become null if they can, else they get Kafka's defaults. */
 export const apiVersionsRequest = (init: Partial<ApiVersionsRequest> = {}): ApiVersionsRequest => ({
   clientSoftwareName: init.clientSoftwareName ?? '',
   clientSoftwareVersion: init.clientSoftwareVersion ?? '',
+  clusterId: init.clusterId ?? null,
+  nodeId: init.nodeId ?? -1,
 });
 
 function sizeApiVersionsRequest(
@@ -25,6 +31,12 @@ function sizeApiVersionsRequest(
   }
   if (version >= 3) {
     size += encoder.stringSize(message.clientSoftwareVersion);
+  }
+  if (version >= 5) {
+    size += encoder.stringSize(message.clusterId);
+  }
+  if (version >= 5) {
+    size += 4;
   }
   if (version >= 3) {
     size += 1;
@@ -43,6 +55,12 @@ function writeApiVersionsRequest(
   if (version >= 3) {
     encoder.string(message.clientSoftwareVersion);
   }
+  if (version >= 5) {
+    encoder.string(message.clusterId);
+  }
+  if (version >= 5) {
+    encoder.int32(message.nodeId);
+  }
   if (version >= 3) {
     encoder.varint(0);
   }
@@ -52,6 +70,8 @@ function readApiVersionsRequest(decoder: Decoder, version: number): ApiVersionsR
   const message: ApiVersionsRequest = {
     clientSoftwareName: version >= 3 ? decoder.string() : '',
     clientSoftwareVersion: version >= 3 ? decoder.string() : '',
+    clusterId: version >= 5 ? decoder.nullableString() : null,
+    nodeId: version >= 5 ? decoder.int32() : -1,
   };
   if (version >= 3) {
     decoder.skipTagged();
@@ -60,7 +80,7 @@ function readApiVersionsRequest(decoder: Decoder, version: number): ApiVersionsR
 }
 
 export const ApiVersionsRequestCodec: MessageCodec<ApiVersionsRequest> = messageCodec({
-  versions: [0, 4],
+  versions: [0, 5],
   flexibleFrom: 3,
   size: sizeApiVersionsRequest,
   write: writeApiVersionsRequest,

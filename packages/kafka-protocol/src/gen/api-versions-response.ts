@@ -146,7 +146,7 @@ function readApiVersionsResponse(decoder: Decoder, version: number): ApiVersions
 }
 
 export const ApiVersionsResponseCodec: MessageCodec<ApiVersionsResponse> = messageCodec({
-  versions: [0, 4],
+  versions: [0, 5],
   flexibleFrom: 3,
   size: sizeApiVersionsResponse,
   write: writeApiVersionsResponse,

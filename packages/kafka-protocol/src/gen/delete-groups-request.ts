@@ -55,7 +55,7 @@ function readDeleteGroupsRequest(decoder: Decoder, version: number): DeleteGroup
 }
 
 export const DeleteGroupsRequestCodec: MessageCodec<DeleteGroupsRequest> = messageCodec({
-  versions: [0, 2],
+  versions: [0, 3],
   flexibleFrom: 2,
   size: sizeDeleteGroupsRequest,
   write: writeDeleteGroupsRequest,

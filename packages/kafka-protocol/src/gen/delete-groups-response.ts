@@ -51,7 +51,7 @@ function readDeleteGroupsResponse(decoder: Decoder, version: number): DeleteGrou
 }
 
 export const DeleteGroupsResponseCodec: MessageCodec<DeleteGroupsResponse> = messageCodec({
-  versions: [0, 2],
+  versions: [0, 3],
   flexibleFrom: 2,
   size: sizeDeleteGroupsResponse,
   write: writeDeleteGroupsResponse,
@@ -61,6 +61,8 @@ export const DeleteGroupsResponseCodec: MessageCodec<DeleteGroupsResponse> = mes
 export interface DeletableGroupResult {
   readonly groupId: string;
   readonly errorCode: number;
+  /** From version 3. */
+  readonly errorMessage: string | null;
 }
 
 /** Missing fields become null if they can, else they get Kafka's defaults. */
@@ -69,6 +71,7 @@ export const deletableGroupResult = (
 ): DeletableGroupResult => ({
   groupId: init.groupId ?? '',
   errorCode: init.errorCode ?? 0,
+  errorMessage: init.errorMessage ?? null,
 });
 
 function sizeDeletableGroupResult(
@@ -78,6 +81,9 @@ function sizeDeletableGroupResult(
 ): number {
   let size = 2;
   size += encoder.stringSize(message.groupId);
+  if (version >= 3) {
+    size += encoder.stringSize(message.errorMessage);
+  }
   if (version >= 2) {
     size += 1;
   }
@@ -91,6 +97,9 @@ function writeDeletableGroupResult(
 ): void {
   encoder.string(message.groupId);
   encoder.int16(message.errorCode);
+  if (version >= 3) {
+    encoder.string(message.errorMessage);
+  }
   if (version >= 2) {
     encoder.varint(0);
   }
@@ -100,6 +109,7 @@ function readDeletableGroupResult(decoder: Decoder, version: number): DeletableG
   const message: DeletableGroupResult = {
     groupId: decoder.string(),
     errorCode: decoder.int16(),
+    errorMessage: version >= 3 ? decoder.nullableString() : null,
   };
   if (version >= 2) {
     decoder.skipTagged();

@@ -1,6 +1,8 @@
 /** ApiVersions: the first request of most clients. They use the highest versions that both sides know. */
 import { ApiError } from '@relevo/base/errors';
+import type { BrokerId } from '@relevo/base/ids';
 import type { Logger } from '@relevo/base/ports';
+import { KAFKA_4_4_LEVEL } from '@relevo/controller/cluster/features';
 import { responseFrame } from '@relevo/kafka-protocol/frames';
 import type { ApiVersionsRequest } from '@relevo/kafka-protocol/gen/api-versions-request';
 import {
@@ -10,14 +12,18 @@ import {
   supportedFeatureKey,
 } from '@relevo/kafka-protocol/gen/api-versions-response';
 import type { ApiVersion } from '@relevo/kafka-protocol/gen/api-versions-response';
-import { ApiVersionsApi } from '@relevo/kafka-protocol/gen/apis';
+import {
+  ApiVersionsApi,
+  DeleteGroupsApi,
+  TxnOffsetCommitApi,
+} from '@relevo/kafka-protocol/gen/apis';
 import {
   MIRROR_CLIENT_ID,
   MirrorSourceKafkaExtensionApi,
 } from '@relevo/kafka-protocol/mirror-source-api';
 import type { TopicMetadataService } from '@relevo/services/core/topic-metadata-service';
 import { defineKafkaApi } from '../api.ts';
-import type { KafkaApi } from '../api.ts';
+import type { KafkaApi, KafkaCall } from '../api.ts';
 import { kafkaErrorCode } from '../error-numbers.ts';
 import type { ClientWorkarounds } from '../workarounds.ts';
 
@@ -53,6 +59,31 @@ function checkSoftware({ clientSoftwareName, clientSoftwareVersion }: ApiVersion
   }
 }
 
+/** Tells a client that it has reached another broker than it meant to (KIP-1242). */
+const REBOOTSTRAP_REQUIRED = 129;
+
+function isForAnother(
+  { clusterId, nodeId }: ApiVersionsRequest,
+  { client }: KafkaCall,
+  { topics, brokerId }: ApiVersionsDeps,
+): boolean {
+  if ((clusterId === null) !== (nodeId === -1))
+    throw new ApiError('INVALID_REQUEST', 'name both the cluster and the node, or neither');
+  const ownId = client.onlyBroker?.nodeId ?? brokerId;
+  return clusterId !== null && (clusterId !== topics.stamp.clusterId || nodeId !== ownId);
+}
+
+/** The highest versions that `kafka.proxy` can forward below `KAFKA_4_4_LEVEL`, by API key. */
+const FORWARDED_MAX: ReadonlyMap<number, number> = new Map([
+  [TxnOffsetCommitApi.key, 5],
+  [DeleteGroupsApi.key, 2],
+]);
+
+const forwardable = (api: ApiVersion): ApiVersion => ({
+  ...api,
+  maxVersion: FORWARDED_MAX.get(api.apiKey) ?? api.maxVersion,
+});
+
 const announced = (apis: Iterable<KafkaApi>, clientId?: string): readonly ApiVersion[] =>
   [...apis]
     .filter(({ key }) => key !== MirrorSourceKafkaExtensionApi.key || clientId === MIRROR_CLIENT_ID)
@@ -65,7 +96,8 @@ const announced = (apis: Iterable<KafkaApi>, clientId?: string): readonly ApiVer
 export interface ApiVersionsDeps {
   readonly logger: Logger;
   readonly workarounds: ClientWorkarounds;
-  readonly topics: Pick<TopicMetadataService, 'metadataVersion'>;
+  readonly brokerId: BrokerId;
+  readonly topics: Pick<TopicMetadataService, 'metadataVersion' | 'stamp'>;
   /** Returns all APIs that the broker serves, including ApiVersions itself. */
   readonly apis: () => Iterable<KafkaApi>;
 }
@@ -75,11 +107,16 @@ export const kafkaApiVersionsApi = (deps: ApiVersionsDeps): KafkaApi =>
     ...ApiVersionsApi,
     handle: (request, call) => {
       if (call.version >= NAMED_FROM) checkSoftware(request);
+      if (isForAnother(request, call, deps))
+        return apiVersionsResponse({ errorCode: REBOOTSTRAP_REQUIRED });
       deps.workarounds.identify(request, call);
       const { metadataVersion } = deps.topics;
       const minVersion = deps.workarounds.featureLevelMin(call);
+      const apiKeys = announced(deps.apis(), call.caller.clientId);
+      const mayReachOlder =
+        call.client.onlyBroker !== undefined && metadataVersion < KAFKA_4_4_LEVEL;
       return apiVersionsResponse({
-        apiKeys: announced(deps.apis(), call.caller.clientId),
+        apiKeys: mayReachOlder ? apiKeys.map(forwardable) : apiKeys,
         supportedFeatures: FEATURES.map(({ name, level, isFixed = false }) =>
           supportedFeatureKey({
             name,

@@ -26,14 +26,13 @@ export const kafkaDeleteGroupsApi = (deps: DeleteGroupsDeps): KafkaApi =>
           await withCoordinatorErrorCodes(deps.groupAdmin.deleteHere(caller, groupId));
           return deletableGroupResult({ groupId });
         } catch (thrown) {
-          const { errorCode } = kafkaResponseErrorOf(thrown, deps.logger);
-          return deletableGroupResult({ groupId, errorCode });
+          return deletableGroupResult({ groupId, ...kafkaResponseErrorOf(thrown, deps.logger) });
         }
       });
       return deleteGroupsResponse({ results: await Promise.all(results) });
     },
-    refuse: ({ errorCode }, { groupsNames }) =>
+    refuse: (error, { groupsNames }) =>
       deleteGroupsResponse({
-        results: groupsNames.map((groupId) => deletableGroupResult({ groupId, errorCode })),
+        results: groupsNames.map((groupId) => deletableGroupResult({ groupId, ...error })),
       }),
   });

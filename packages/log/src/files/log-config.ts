@@ -18,6 +18,8 @@ export interface LogConfig {
   readonly retentionBytes: number;
   /** `max.message.bytes`: largest batch that a leader accepts, header included. */
   readonly maxMessageBytes: number;
+  /** `max.decompressed.message.bytes`: largest record of a compressed batch. Default: no limit. */
+  readonly decompressedRecordBytesMax?: number;
   /** `message.timestamp.type`: timestamps come from the producer's clock or from the leader's. */
   readonly timestampType: 'CreateTime' | 'LogAppendTime';
   /**

@@ -34,6 +34,7 @@ export const batchValidationLimitsOf = (
   maxBytes,
   records: 'whole',
   needsKeys: config.isCompacted,
+  decompressedRecordBytesMax: config.decompressedRecordBytesMax,
   wallMs,
   earliestMs: wallMs - (config.timestampBeforeMaxMs ?? Infinity),
   latestMs: wallMs + (config.timestampAfterMaxMs ?? TIMESTAMP_AFTER_MAX_MS),

@@ -6,8 +6,9 @@ import type { ClusterImage } from '@relevo/controller/image';
 import { DEAD_LETTER_BYTES_MAX } from '@relevo/controller/cluster/size-limits';
 import {
   DEAD_LETTER_HEADERS,
-  DEAD_LETTER_HEADER_PREFIX,
   DELIVER_AT_HEADER,
+  KAFKA_DEAD_LETTER_HEADER_PREFIX,
+  isQueueDeadLetterHeader,
 } from '@relevo/domain/queue-headers';
 import type { DeadLetterReason } from '@relevo/domain/queue-headers';
 import type { InterBrokerCall, InterBrokerCalls } from '@relevo/node/peers/inter-broker-calls';
@@ -103,14 +104,25 @@ type Facts = Record<keyof typeof DEAD_LETTER_HEADERS, string | number | undefine
   reason: DeadLetterReason;
 };
 
+/** Programs that were written for Kafka compare these texts. */
+const KAFKA_MESSAGES: Readonly<Record<DeadLetterReason, string>> = {
+  rejected: 'Offset rejected by client.',
+  'out-of-attempts': 'Offset delivery count exceeded the threshold.',
+};
+
 export function deadLetterHeaders(original: readonly HeaderInput[], facts: Facts): HeaderInput[] {
   const headers = original.filter(
-    ([name]) => name !== DELIVER_AT_HEADER && !name.startsWith(DEAD_LETTER_HEADER_PREFIX),
+    ([name]) => name !== DELIVER_AT_HEADER && !isQueueDeadLetterHeader(name),
   );
   const values = new Map(Object.entries(facts));
   for (const [fact, name] of Object.entries(DEAD_LETTER_HEADERS)) {
     const value = values.get(fact);
     if (value !== undefined) headers.push([name, utf8Encode(String(value))]);
   }
+  const { topic, partition, offset, group, attempts, reason } = facts;
+  const message = KAFKA_MESSAGES[reason];
+  const ofKafka = { topic, partition, offset, group, 'delivery.count': attempts, message };
+  for (const [name, value] of Object.entries(ofKafka))
+    headers.push([KAFKA_DEAD_LETTER_HEADER_PREFIX + name, utf8Encode(String(value))]);
   return headers;
 }

@@ -248,6 +248,21 @@ export const BATCH_CASES: readonly Case[] = [
   sending('settings: min.insync.replicas above the replicas', () => [batch()], {
     'min.insync.replicas': '3',
   }),
+  ...[106, 107, 108, 109].flatMap((bytes) => {
+    const settings = { 'max.decompressed.message.bytes': String(bytes) };
+    const records = [
+      { key: null, value: 'x' },
+      { key: null, value: 'x'.repeat(100) },
+    ];
+    return [
+      sending(`settings: records of up to ${bytes} bytes`, () => [batch({}, records)], settings),
+      sending(
+        `settings: records of up to ${bytes} bytes, gzip`,
+        () => [batch({ attributes: GZIP }, records, gzipSync)],
+        settings,
+      ),
+    ];
+  }),
   sending('settings: compression.type', () => [batch()], { 'compression.type': 'gzip' }),
   ...['', 'compact', 'delete,compact'].map((policy) =>
     sending(

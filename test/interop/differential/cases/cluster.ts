@@ -80,6 +80,24 @@ export const CLUSTER: readonly Base[] = [
     without: ['apiKeys', 'supportedFeatures', 'finalizedFeatures'],
   },
   {
+    api: 'ApiVersions',
+    title: 'of a known broker',
+    versions: [5],
+    prepare: async (scene) => {
+      scene.clusterId = String(
+        (await scene.must('DescribeCluster', { endpointType: 1 }))['clusterId'],
+      );
+    },
+    request: ({ clusterId }) => ({
+      clientSoftwareName: 'test',
+      clientSoftwareVersion: '1.0',
+      clusterId,
+      nodeId: 1,
+    }),
+    without: ['apiKeys', 'supportedFeatures', 'finalizedFeatures'],
+    except: /^clientSoftware/,
+  },
+  {
     api: 'Metadata',
     title: 'by name',
     request: ({ topic }) => ({ topics: [{ name: topic }], allowAutoTopicCreation: false }),

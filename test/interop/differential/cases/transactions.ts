@@ -4,7 +4,7 @@ import type { Message } from '../messages.ts';
 import type { Scene } from '../scene.ts';
 import { asked, isOwn } from '../variations.ts';
 import type { Base } from '../variations.ts';
-import { offsets, offsetsOf, stable } from './groups.ts';
+import { consuming, offsets, offsetsOf, stable } from './groups.ts';
 import { batchOf, newProducer, stored } from './records.ts';
 
 const TRANSACTIONAL = 0x10;
@@ -96,7 +96,7 @@ export const TRANSACTIONS: readonly Base[] = [
       ...producer(scene),
       groupId: scene.group,
       memberId: scene.memberId,
-      generationId: scene.epoch,
+      generationIdOrMemberEpoch: scene.epoch,
       topics: offsetsOf(scene),
     }),
     async effect(scene) {
@@ -105,6 +105,25 @@ export const TRANSACTIONS: readonly Base[] = [
       return offsets(scene);
     },
   },
+  ...Object.entries({ 'no group': (scene: Scene) => (scene.epoch = -1), consumer: consuming }).map(
+    ([title, join]): Base => ({
+      api: 'TxnOffsetCommit',
+      title,
+      versions: [5, 6],
+      async prepare(scene) {
+        await initialized(scene);
+        await join(scene);
+      },
+      request: (scene) => ({
+        ...producer(scene),
+        groupId: scene.group,
+        memberId: scene.memberId,
+        generationIdOrMemberEpoch: scene.epoch,
+        topics: offsetsOf(scene),
+      }),
+      except: /^(?!generationIdOrMemberEpoch=(\+1|-1)|valid)/,
+    }),
+  ),
   {
     api: 'Produce',
     title: 'in a transaction',

@@ -16,6 +16,7 @@ import { produceRequest } from '@relevo/kafka-protocol/gen/produce-request';
 import {
   txnOffsetCommitRequest,
   txnOffsetCommitRequestPartition,
+  txnOffsetCommitRequestTopic,
 } from '@relevo/kafka-protocol/gen/txn-offset-commit-request';
 import { findCoordinator } from './find-coordinator.ts';
 import type { SimulatedKafkaClient, KafkaApiVersionLimits } from './simulated-kafka-client.ts';
@@ -33,7 +34,7 @@ export const transactionApiVersionLimits = (version: 1 | 2): KafkaApiVersionLimi
     [AddPartitionsToTxnApi.key, [0, 3]],
     [ProduceApi.key, version === 1 ? [3, 11] : [12, Infinity]],
     [EndTxnApi.key, version === 1 ? [0, 4] : [5, Infinity]],
-    [TxnOffsetCommitApi.key, version === 1 ? [3, 4] : [5, Infinity]],
+    [TxnOffsetCommitApi.key, version === 1 ? [3, 4] : [5, 5]],
   ]);
 
 export interface ProducerIdAndEpoch {
@@ -144,7 +145,8 @@ export class RetryingKafkaTransactionClient {
     const request = txnOffsetCommitRequest({
       ...claim,
       ...member,
-      topics: [{ name: topic, partitions }],
+      generationIdOrMemberEpoch: member.generationId,
+      topics: [txnOffsetCommitRequestTopic({ name: topic, partitions })],
     });
     return this.#call({ kind: 'group', key: member.groupId }, async (node) => {
       const { topics } = await this.#client.call(node, TxnOffsetCommitApi, request);
