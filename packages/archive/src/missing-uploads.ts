@@ -59,8 +59,7 @@ class Listing {
 
   async has({ key }: Extent): Promise<boolean> {
     const folder = `${key.split('/', key.includes('/ranges/') ? 3 : 2).join('/')}/`;
-    const listed = this.#folders.get(folder) ?? this.#list(folder);
-    this.#folders.set(folder, listed);
+    const listed = this.#folders.getOrInsertComputed(folder, () => this.#list(folder));
     return (await listed).has(parseObjectKeySuffix(key)?.random);
   }
 

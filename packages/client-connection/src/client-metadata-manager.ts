@@ -38,8 +38,7 @@ import {
 } from './errors.ts';
 import { MetadataWatch } from './metadata-watch.ts';
 import { ClusterDataRollbackDetector } from './rollback-check.ts';
-import { withTimeoutAndSignal, deferred, onAbort, sleepUnlessAborted } from './waiting.ts';
-import type { Deferred } from './waiting.ts';
+import { withTimeoutAndSignal, onAbort, sleepUnlessAborted } from './waiting.ts';
 import { StaleMetadataWatchCheck } from './stale-watch-check.ts';
 import type { MissingControllerObservation } from './stale-watch-check.ts';
 
@@ -95,7 +94,7 @@ export class ClientMetadataManager {
   readonly #failures = new Map<string, string>();
   /** The unexpected cluster id that each address has answered with. Cleared when our own cluster answers. */
   readonly #foreignClusterIds = new Map<string, string>();
-  readonly #ready: Deferred<void> = deferred();
+  readonly #ready: PromiseWithResolvers<void> = Promise.withResolvers();
   #isReady = false;
   /** Whether to fail when every address refuses the first connection. */
   #mustFailFast = false;
@@ -330,7 +329,7 @@ export class ClientMetadataManager {
   /** Resolves at the next metadata change, or after `ms`. Rejects with ABORTED if the signal is aborted. */
   async nextChange(ms: number, signal?: AbortSignal): Promise<void> {
     const { timers } = this.#ports;
-    const change = deferred<void>();
+    const change = Promise.withResolvers<void>();
     const timer = timers.after(ms, () => change.resolve());
     const stop = this.onChange(() => change.resolve());
     const abort = (): void => change.reject(abortedError('the wait', { cause: signal?.reason }));

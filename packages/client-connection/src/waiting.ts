@@ -61,23 +61,6 @@ export function sleepUnlessAborted(
   });
 }
 
-/** A promise that is settled from outside. */
-export interface Deferred<Value> {
-  readonly promise: Promise<Value>;
-  resolve(value: Value): void;
-  reject(error: Error): void;
-}
-
-export function deferred<Value>(): Deferred<Value> {
-  let resolve: (value: Value) => void = () => undefined;
-  let reject: (error: Error) => void = () => undefined;
-  const promise = new Promise<Value>((onResolve, onReject) => {
-    resolve = onResolve;
-    reject = onReject;
-  });
-  return { promise, resolve, reject };
-}
-
 export interface WaitOptions {
   readonly timers: Timers;
   readonly timeoutMs: number;
@@ -88,7 +71,7 @@ export interface WaitOptions {
 
 /** Rejects `wait` on timeout or when the signal is aborted. */
 export function withTimeoutAndSignal<Value>(
-  wait: Deferred<Value>,
+  wait: Omit<PromiseWithResolvers<Value>, 'resolve'>,
   options: WaitOptions,
 ): Promise<Value> {
   const { timers, timeoutMs, onTimeout, signal } = options;
@@ -110,7 +93,7 @@ export async function isDoneWithin(
   work: Promise<unknown>,
   signal?: AbortSignal,
 ): Promise<boolean> {
-  const late = deferred<boolean>();
+  const late = Promise.withResolvers<boolean>();
   const timer = timers.after(Math.max(0, ms), () => late.resolve(false));
   const stopListening = onAbort(signal, () => late.resolve(false));
   if (signal?.aborted === true) late.resolve(false);
@@ -127,7 +110,7 @@ export async function isDoneBeforeAbort(
   signal: AbortSignal | undefined,
   work: Promise<unknown>,
 ): Promise<boolean> {
-  const aborted = deferred<boolean>();
+  const aborted = Promise.withResolvers<boolean>();
   if (signal?.aborted === true) aborted.resolve(false);
   const stopListening = onAbort(signal, () => aborted.resolve(false));
   try {

@@ -16,7 +16,7 @@ import type { BrokerConnectionPool } from '@relevo/client-connection/broker-conn
 import { RelevoError, brokerError } from '@relevo/client-connection/errors';
 import type { ClientMetadataManager } from '@relevo/client-connection/client-metadata-manager';
 import { checkedArray } from '@relevo/client-connection/options';
-import { withTimeoutAndSignal, deferred } from '@relevo/client-connection/waiting';
+import { withTimeoutAndSignal } from '@relevo/client-connection/waiting';
 import { AdminRpcCaller, ADMIN_CALL_TIMEOUT_MS } from './admin-rpc-caller.ts';
 import {
   checkBrokerId,
@@ -652,7 +652,7 @@ export class Admin {
     const { metadata, ports } = this.#deps;
     const now = look();
     if (now !== undefined) return now;
-    const wait = deferred<Value>();
+    const wait = Promise.withResolvers<Value>();
     const stop = metadata.onChange(() => {
       const value = look();
       if (value !== undefined) wait.resolve(value);

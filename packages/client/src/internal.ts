@@ -77,4 +77,4 @@ export { loadTracing } from './tracing/load-tracing.ts';
 export type { RecordSpan, TracedRecord, Tracing } from './tracing/tracing.ts';
 export { TRANSACTION_STATES } from './transactions/transaction-admin.ts';
 export { ioPortsOfClient, retryUntilAvailable } from './until-available.ts';
-export { deferred, onAbort } from '@relevo/client-connection/waiting';
+export { onAbort } from '@relevo/client-connection/waiting';

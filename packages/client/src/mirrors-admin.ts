@@ -17,7 +17,6 @@ import type { ClientMetadataManager } from '@relevo/client-connection/client-met
 import { checkFunction, checkOptionNames, checkedString } from '@relevo/client-connection/options';
 import {
   withTimeoutAndSignal,
-  deferred,
   pollUntilDone,
   sleepUnlessAborted,
 } from '@relevo/client-connection/waiting';
@@ -193,7 +192,7 @@ export class MirrorsAdmin {
       .catch((thrown: unknown) => {
         throw toRelevoError(what, thrown instanceof AnyBrokerCallFailure ? thrown.error : thrown);
       });
-    const end = deferred<RpcError | undefined>();
+    const end = Promise.withResolvers<RpcError | undefined>();
     const onSilence = (): void =>
       end.resolve(new RpcError('DEADLINE_EXCEEDED', `${address} no longer answers`));
     let silence = ports.timers.after(VERIFY_SILENCE_MS, onSilence);

@@ -169,9 +169,7 @@ function byLeader(
       if (metadata.view.topicById(query.topicId) === undefined) throw topicGone(query);
       continue;
     }
-    const group = groups.get(address) ?? [];
-    group.push({ query, view });
-    groups.set(address, group);
+    groups.getOrInsert(address, []).push({ query, view });
   }
   return groups;
 }

@@ -95,9 +95,7 @@ export class GroupMemberStreams implements GroupMemberStreamRegistry {
       const stream = this.#members.get(keyOf(member));
       const partition = stream?.markAlive(caller, nowMs) ? this.#partitions.get(stream) : undefined;
       if (partition === undefined) continue;
-      const others = byPartition.get(partition);
-      if (others === undefined) byPartition.set(partition, [member]);
-      else others.push(member);
+      byPartition.getOrInsert(partition, []).push(member);
     }
     const answers = new Map<MemberInEpoch, BatchedHeartbeatAnswers[number]>();
     const calls = Array.from(byPartition, async ([partition, some]) => {

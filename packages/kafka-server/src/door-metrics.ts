@@ -103,13 +103,11 @@ export class KafkaApiMetrics {
   }
 
   answered(key: number, ms: number, response: unknown): void {
-    let seconds = this.#seconds.get(key);
-    if (seconds === undefined) {
+    const seconds = this.#seconds.getOrInsertComputed(key, () => {
       const help = 'Time from the arrival of a request of a Kafka client to its response.';
       const labels = { api: apiNameOf(key) };
-      seconds = this.#metrics.histogram('relevo_kafka_seconds', help, BUCKETS_S, labels);
-      this.#seconds.set(key, seconds);
-    }
+      return this.#metrics.histogram('relevo_kafka_seconds', help, BUCKETS_S, labels);
+    });
     seconds.observe(ms / 1000);
     forEachErrorCode(key, response, (error) => this.#countError(key, error));
   }
@@ -117,13 +115,11 @@ export class KafkaApiMetrics {
   #countError(key: number, error: number): void {
     const code = ERROR_NAMES.get(error) ?? String(error);
     const id = `${key} ${code}`;
-    let counter = this.#errors.get(id);
-    if (counter === undefined) {
+    const counter = this.#errors.getOrInsertComputed(id, () => {
       const help = 'Errors in responses to Kafka clients, one for each partition, topic or group.';
       const labels = { api: apiNameOf(key), error: code };
-      counter = this.#metrics.counter('relevo_kafka_errors_total', help, labels);
-      this.#errors.set(id, counter);
-    }
+      return this.#metrics.counter('relevo_kafka_errors_total', help, labels);
+    });
     counter.add(1);
   }
 }

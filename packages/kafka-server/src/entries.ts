@@ -174,10 +174,8 @@ class RequestTimeout {
   #error: ApiError | undefined;
 
   constructor(timers: Timers, timeoutMs: number) {
-    let reject: (error: ApiError) => void = () => undefined;
-    this.passed = new Promise((_, rejected) => {
-      reject = rejected;
-    });
+    const { promise, reject } = Promise.withResolvers<never>();
+    this.passed = promise;
     this.passed.catch(() => undefined);
     if (timeoutMs <= 0) return;
     this.#timer = timers.after(timeoutMs, () => {

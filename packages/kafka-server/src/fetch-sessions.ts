@@ -100,8 +100,7 @@ class FetchSession {
 
   add(read: FetchSessionPartition): void {
     const key = this.usesIds ? read.topicId : read.topic;
-    let ofTopic = this.#byTopic.get(key);
-    if (ofTopic === undefined) this.#byTopic.set(key, (ofTopic = new Map()));
+    const ofTopic = this.#byTopic.getOrInsertComputed(key, () => new Map());
     if (ofTopic.size === 0) this.bytes += TOPIC_BYTES + key.length;
     if (!ofTopic.has(read.partition)) {
       this.size += 1;

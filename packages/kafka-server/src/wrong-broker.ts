@@ -49,8 +49,7 @@ function watched(api: KafkaApi, { clock, brokerId }: WrongBrokerDeps): KafkaApi 
   return {
     ...api,
     serve(request, call, respond) {
-      const requests = byClient.get(call.client) ?? { unanswered: 0 };
-      byClient.set(call.client, requests);
+      const requests = byClient.getOrInsertComputed(call.client, () => ({ unanswered: 0 }));
       requests.unanswered += 1;
       api.serve(request, call, (response, onSent) => {
         requests.unanswered -= 1;

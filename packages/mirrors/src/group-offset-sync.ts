@@ -73,9 +73,7 @@ export class GroupOffsetSync {
   }
 
   deletionsOf({ name }: MirrorLink): OffsetDeletionDetector {
-    const deletions = this.#deletions.get(name) ?? new OffsetDeletionDetector();
-    this.#deletions.set(name, deletions);
-    return deletions;
+    return this.#deletions.getOrInsertComputed(name, () => new OffsetDeletionDetector());
   }
 
   /** Returns the selected groups that had offsets at the source lately. */

@@ -24,9 +24,7 @@ export class ReadBatchFilter {
   /** `aborted`: as the broker lists them, in the order of their markers; empty for read_uncommitted. */
   constructor(aborted: readonly AbortedTransaction[]) {
     for (const transaction of aborted) {
-      const known = this.#byProducer.get(transaction.producerId);
-      if (known === undefined) this.#byProducer.set(transaction.producerId, [transaction]);
-      else known.push(transaction);
+      this.#byProducer.getOrInsert(transaction.producerId, []).push(transaction);
     }
   }
 

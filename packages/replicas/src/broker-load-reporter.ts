@@ -164,9 +164,7 @@ export class BrokerLoadReporter {
         pages.push(page);
         page = new Map();
       }
-      const entry = page.get(topicId) ?? { topicId, replicas: [], gone: [] };
-      page.set(topicId, entry);
-      return entry;
+      return page.getOrInsertComputed(topicId, () => ({ topicId, replicas: [], gone: [] }));
     };
     // List removals first: a replica that was removed and then re-created appears in both lists.
     for (const { topicId, number } of gone) entryOf(topicId).gone.push(number);

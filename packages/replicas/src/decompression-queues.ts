@@ -109,9 +109,7 @@ export class DecompressionQueues<Batch extends BatchAwaitingAppend> {
       failure: undefined,
       hold: new DecompressionReservation(),
     };
-    const lane = this.#queues.get(partition);
-    if (lane === undefined) this.#queues.set(partition, [entry]);
-    else lane.push(entry);
+    this.#queues.getOrInsert(partition, []).push(entry);
     if (state === 'checking') void this.#check(entry, mustMakeFiles);
   }
 

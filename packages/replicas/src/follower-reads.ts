@@ -273,8 +273,6 @@ export class FollowerReads implements ReplicaBackgroundWork {
   }
 
   #stateOf(role: FollowerRole): FollowerState {
-    let state = this.#states.get(role);
-    if (state === undefined) this.#states.set(role, (state = new FollowerState()));
-    return state;
+    return this.#states.getOrInsertComputed(role, () => new FollowerState());
   }
 }

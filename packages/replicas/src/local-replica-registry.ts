@@ -60,8 +60,7 @@ export class LocalReplicaRegistry {
   }
 
   add(partition: Partition): void {
-    let ofTopic = this.#byTopic.get(partition.topicId);
-    if (ofTopic === undefined) this.#byTopic.set(partition.topicId, (ofTopic = []));
+    const ofTopic = this.#byTopic.getOrInsert(partition.topicId, []);
     ofTopic[partition.number] = partition;
     this.#all.add(partition);
   }

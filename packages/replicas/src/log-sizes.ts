@@ -56,8 +56,7 @@ export function collectTopicLogSizes(
   for (const partition of table.values()) {
     const { topic, number, failure, isOpen } = partition;
     if (partition.isHidden || (names.size > 0 && !names.has(topic))) continue;
-    const sizes = byTopic.get(topic) ?? [];
-    byTopic.set(topic, sizes);
+    const sizes = byTopic.getOrInsert(topic, []);
     const unavailable = failure ?? (isOpen ? '' : 'the log is being opened');
     if (unavailable === '') {
       const { sizeBytes, logEndOffset, contiguousFrom } = partition.log;

@@ -235,12 +235,9 @@ export class ReplicaReconciler {
 
   /** The effective settings of the topic. */
   settingsOf(topic: LiveOrSoftDeletedTopic): TopicSettings {
-    let settings = this.#settings.get(topic.config);
-    if (settings === undefined) {
-      settings = topicSettings(topic.config, this.#deps.topicDefaults);
-      this.#settings.set(topic.config, settings);
-    }
-    return settings;
+    return this.#settings.getOrInsertComputed(topic.config, () =>
+      topicSettings(topic.config, this.#deps.topicDefaults),
+    );
   }
 
   // -------------------------------------------------------------------------------------- queue
@@ -401,12 +398,9 @@ export class ReplicaReconciler {
   }
 
   #logConfigOf(topic: LiveOrSoftDeletedTopic): Required<LogConfig> {
-    let config = this.#logConfigs.get(topic);
-    if (config === undefined) {
-      config = logConfigOf(topic, this.settingsOf(topic), this.#deps);
-      this.#logConfigs.set(topic, config);
-    }
-    return config;
+    return this.#logConfigs.getOrInsertComputed(topic, () =>
+      logConfigOf(topic, this.settingsOf(topic), this.#deps),
+    );
   }
 
   #opened(partition: Partition, log: PartitionLog): void {

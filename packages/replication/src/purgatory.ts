@@ -127,9 +127,7 @@ export class FetchPurgatory<Key, Fetch extends WaitingFetch<Key>> {
       this.#all.size === 0 ? fetch.deadlineMs : Math.min(this.#earliestMs, fetch.deadlineMs);
     this.#all.add(fetch);
     for (const key of fetch.keys) {
-      const waiting = this.#byKey.get(key);
-      if (waiting === undefined) this.#byKey.set(key, new Set([fetch]));
-      else waiting.add(fetch);
+      this.#byKey.getOrInsertComputed(key, () => new Set()).add(fetch);
     }
   }
 

@@ -37,9 +37,7 @@ const OUTPUTS = new Map<number, LogOutput>();
 /** Returns the log output of a file descriptor, which must stay open. It is flushed when the process exits. */
 export function logOutput(fd: number): LogOutput {
   if (OUTPUTS.size === 0) process.once('exit', () => OUTPUTS.forEach((each) => each.flush()));
-  const output = OUTPUTS.get(fd) ?? new LogOutput(fd);
-  OUTPUTS.set(fd, output);
-  return output;
+  return OUTPUTS.getOrInsertComputed(fd, () => new LogOutput(fd));
 }
 
 /** How many lines all log outputs of this process have dropped. */

@@ -13,8 +13,7 @@ const steps = new WeakMap<object, Map<string, string>>();
 /** Throws if an earlier key of this step or global table had another form. */
 export function checkKeyOrder(step: object, key: string): void {
   if ((key[0] !== '{' && key[0] !== '[') || !/\{\s*"/.test(key)) return;
-  const orders = steps.get(step) ?? new Map<string, string>();
-  steps.set(step, orders);
+  const orders = steps.getOrInsertComputed(step, () => new Map());
   const spacing = /\s/.test(key.replace(/"(?:[^"\\]|\\.)*"?/g, '')) ? ' (with spaces)' : '';
   const values: [path: string, value: unknown][] = [['', parsed(key)]];
   for (const [path, value] of values) {

@@ -376,9 +376,7 @@ function offsetsByGroup(
   for (const offset of offsets) {
     const group = chosen ?? offset.group;
     if (group === undefined) throw usageError('the file does not name the group: add --group');
-    const others = found.get(group);
-    if (others === undefined) found.set(group, [offset]);
-    else others.push(offset);
+    found.getOrInsert(group, []).push(offset);
   }
   return found;
 }

@@ -60,8 +60,7 @@ function partitionsOf(answers: readonly Answer[]): readonly PartitionSizes[] {
     for (const { topic, partitions } of answer?.topics ?? []) {
       for (const { partition, sizeBytes, unavailable } of partitions) {
         const name = `${topic}-${partition}`;
-        const known = byName.get(name) ?? { topic, partition, replicas: [] };
-        byName.set(name, known);
+        const known = byName.getOrInsertComputed(name, () => ({ topic, partition, replicas: [] }));
         known.replicas.push({ broker: id, sizeBytes, unavailable });
       }
     }

@@ -286,9 +286,7 @@ class FactCollector {
   }
 
   #probe(address: string): Promise<AddressProbeResults> {
-    const begun = this.#probes.get(address) ?? this.#probeAddress(address);
-    this.#probes.set(address, begun);
-    return begun;
+    return this.#probes.getOrInsertComputed(address, () => this.#probeAddress(address));
   }
 
   async #probeAddress(address: string): Promise<AddressProbeResults> {

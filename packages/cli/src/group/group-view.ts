@@ -156,9 +156,7 @@ export function stalledMemberLines(
   const stalled = new Map<string, DescribedGroupPartition[]>();
   for (const at of group.partitions) {
     if (at.stall === undefined) continue;
-    const others = stalled.get(at.memberId ?? '');
-    if (others === undefined) stalled.set(at.memberId ?? '', [at]);
-    else others.push(at);
+    stalled.getOrInsert(at.memberId ?? '', []).push(at);
   }
   const names = memberNames(group);
   return [...stalled].map(([memberId, partitions]) => {

@@ -99,8 +99,7 @@ function jsonCheckOf(schema: Schema, { reader }: SubjectTopicAndPart): JsonCheck
   if (reader === undefined) return (payload) => schema.check(payload);
   const reads = new Map<SchemaSource | undefined, (payload: PayloadWithoutSchemaId) => unknown>();
   return (payload, writer) => {
-    const read = reads.get(writer) ?? reader(writer);
-    reads.set(writer, read);
+    const read = reads.getOrInsertComputed(writer, () => reader(writer));
     read(payload);
     return undefined;
   };

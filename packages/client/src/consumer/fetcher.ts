@@ -151,9 +151,7 @@ export class Fetcher {
       if (reader.bufferedBytes >= share) continue;
       const led = this.#fetchable(reader);
       if (led === undefined) continue;
-      const group = byAddress.get(led.address) ?? [];
-      group.push(led);
-      byAddress.set(led.address, group);
+      byAddress.getOrInsert(led.address, []).push(led);
     }
     for (const [address, group] of byAddress) {
       const { isLowBandwidth: isNarrow } = this.#channel(address);
@@ -237,17 +235,15 @@ export class Fetcher {
   }
 
   #channel(address: string): FetchChannel {
-    const known = this.#channels.get(address);
-    if (known !== undefined) return known;
-    const { maxWaitMs, fetchBytes } = this.#settings;
-    const options = { maxWaitMs, answerBytesMax: fetchBytes * ANSWER_PARTITIONS };
-    const channel = new FetchChannel(address, this.#deps, options, {
-      onAnswer: (sent, response) => this.#onResponse(sent, response),
-      onBroken: (...broken) => this.#onBroken(...broken),
-      onReady: () => this.sendFetches(),
+    return this.#channels.getOrInsertComputed(address, () => {
+      const { maxWaitMs, fetchBytes } = this.#settings;
+      const options = { maxWaitMs, answerBytesMax: fetchBytes * ANSWER_PARTITIONS };
+      return new FetchChannel(address, this.#deps, options, {
+        onAnswer: (sent, response) => this.#onResponse(sent, response),
+        onBroken: (...broken) => this.#onBroken(...broken),
+        onReady: () => this.sendFetches(),
+      });
     });
-    this.#channels.set(address, channel);
-    return channel;
   }
 
   #onResponse(sent: SentFetch, response: FetchResponse): void {

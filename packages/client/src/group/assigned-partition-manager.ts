@@ -10,7 +10,6 @@ import { toRelevoError } from '@relevo/client-connection/errors';
 import type { RelevoError } from '@relevo/client-connection/errors';
 import type { Gap, TopicPartition } from '@relevo/client-connection/topic-partition';
 import {
-  deferred,
   isDoneBeforeAbort,
   isDoneWithin,
   sleepUnlessAborted,
@@ -83,7 +82,7 @@ export class AssignedPartitionManager<Key, Value> {
   /** The partition count of each topic at the time when the consumer joined, by topic id. */
   #partitionCountsAtJoin: ReadonlyMap<string, number> = new Map();
   /** Resolves during closing, once the records in progress are processed and their offsets are committed. */
-  readonly #finished = deferred<void>();
+  readonly #finished = Promise.withResolvers<void>();
   #revoking: Promise<void> = Promise.resolve();
   /** Start offsets that must be committed before their partitions are read. */
   readonly #uncommittedStarts: {

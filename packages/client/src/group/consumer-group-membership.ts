@@ -14,8 +14,7 @@ import { groupHeartbeat } from '@relevo/rpc/gen/client/groups';
 import type { GroupHeartbeatResponse, MemberResponse } from '@relevo/rpc/gen/client/groups';
 import { RelevoError, brokerError, toRelevoError } from '@relevo/client-connection/errors';
 import type { RelevoErrorCode } from '@relevo/client-connection/errors';
-import { deferred, isDoneBeforeAbort } from '@relevo/client-connection/waiting';
-import type { Deferred } from '@relevo/client-connection/waiting';
+import { isDoneBeforeAbort } from '@relevo/client-connection/waiting';
 import type { OperationStall } from '../health/activity.ts';
 import { CoordinatorLink } from './coordinator-link.ts';
 import type { CoordinatorLinkDeps } from './coordinator-link.ts';
@@ -87,8 +86,8 @@ export class ConsumerGroupMembership {
   #refusedSinceMs = 0;
   #warnedMs = -Infinity;
   #isOver = false;
-  #leaving: Deferred<void> | undefined;
-  readonly #joined = deferred<void>();
+  #leaving: PromiseWithResolvers<void> | undefined;
+  readonly #joined = Promise.withResolvers<void>();
 
   constructor(
     facts: GroupMemberConfig,
@@ -165,7 +164,7 @@ export class ConsumerGroupMembership {
   /** Leaves the group, so that the others get its partitions at once. */
   async leave(): Promise<void> {
     if (this.#leaving !== undefined) return;
-    this.#leaving = deferred();
+    this.#leaving = Promise.withResolvers();
     this.#end(new RelevoError('CLOSED', 'the consumer is closed'));
     if (this.#state.isMember) {
       const { timers } = this.#deps.ports;

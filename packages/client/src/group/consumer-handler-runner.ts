@@ -304,9 +304,7 @@ export class ConsumerHandlerRunner<Key, Value> {
     }
     const { ownership } = first;
     if (ownership.reader.isPaused) {
-      const jobs = this.#paused.get(ownership) ?? [];
-      jobs.push(job);
-      this.#paused.set(ownership, jobs);
+      this.#paused.getOrInsert(ownership, []).push(job);
       return;
     }
     this.#running++;
@@ -390,8 +388,7 @@ export class ConsumerHandlerRunner<Key, Value> {
         error: errorClassAndCodeText(error),
       });
       const waitMs = backoffMs(backoff, job.attempts - 1, ports.random);
-      const timers = this.#backoffs.get(ownership.name) ?? new Map<Job<Key, Value>, TimerHandle>();
-      this.#backoffs.set(ownership.name, timers);
+      const timers = this.#backoffs.getOrInsertComputed(ownership.name, () => new Map());
       const timer = ports.timers.after(waitMs, () => {
         timers.delete(job);
         this.#dueRetries.push(job);

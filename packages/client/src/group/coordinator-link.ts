@@ -22,8 +22,6 @@ import type {
 import type { ClientPorts } from '@relevo/client-connection/client-ports';
 import type { BrokerConnectionPool } from '@relevo/client-connection/broker-connection-pool';
 import { toRelevoError } from '@relevo/client-connection/errors';
-import { deferred } from '@relevo/client-connection/waiting';
-import type { Deferred } from '@relevo/client-connection/waiting';
 import type { RelevoError } from '@relevo/client-connection/errors';
 import type { ClientMetadataManager } from '@relevo/client-connection/client-metadata-manager';
 import type { CloseDeadline } from '../close-deadline.ts';
@@ -72,7 +70,7 @@ export class CoordinatorLink {
   #stream: RpcStreamSender<MemberRequest> | undefined;
   #heartbeatBatcher: HeartbeatBatcher<GroupHeartbeatResponse> | undefined;
   /** Resolves when the next stream to the coordinator is opened. */
-  #nextStream: Deferred<void> | undefined;
+  #nextStream: PromiseWithResolvers<void> | undefined;
   #coordinator: CoordinatorAddress | undefined;
   /** The addresses of the last coordinator that answered, and of all brokers tried since. */
   readonly #tried = new Set<string>();
@@ -120,7 +118,7 @@ export class CoordinatorLink {
   /** Resolves when there is a stream, or when the link is closed. */
   async opened(): Promise<void> {
     if (this.#stream !== undefined || this.#isClosed) return;
-    this.#nextStream ??= deferred();
+    this.#nextStream ??= Promise.withResolvers();
     await this.#nextStream.promise;
   }
 

@@ -11,8 +11,7 @@ import { uuidFromBytes } from '@relevo/base/ids';
 import { RelevoError, abortedError, closedError } from '@relevo/client-connection/errors';
 import { invalidArgument } from '@relevo/client-connection/options';
 import type { Gap, TopicPartition } from '@relevo/client-connection/topic-partition';
-import { deferred, onAbort } from '@relevo/client-connection/waiting';
-import type { Deferred } from '@relevo/client-connection/waiting';
+import { onAbort } from '@relevo/client-connection/waiting';
 import { stoppedAtGapText } from '@relevo/domain/group-stops';
 import { checkLeaderEpochOption, checkedOffset } from '../consumer/consumer-options.ts';
 import type { ConsumedRecord, DefaultData } from '../consumer/consumer-options.ts';
@@ -62,9 +61,9 @@ export class GroupConsumer<Key = DefaultData, Value = DefaultData> implements As
   readonly #stopFollowing: () => void;
   #starting: Promise<void> | undefined;
   #runner: ConsumerHandlerRunner<Key, Value> | undefined;
-  #running: Deferred<void> | undefined;
+  #running: PromiseWithResolvers<void> | undefined;
   #closing: Promise<void> | undefined;
-  readonly #closed = deferred<void>();
+  readonly #closed = Promise.withResolvers<void>();
   /** Whether `close` has resolved early, because a for-await loop was still processing a record. */
   #isClosingLate = false;
   /** Whether records go into a stream, so that the request for one says nothing about those before it. */
@@ -182,7 +181,7 @@ export class GroupConsumer<Key = DefaultData, Value = DefaultData> implements As
     if (this.#closing !== undefined) {
       return Promise.reject(this.#partitions.failure() ?? new RelevoError('CLOSED', CLOSED_BEFORE));
     }
-    this.#running = deferred();
+    this.#running = Promise.withResolvers();
     this.#assignments.slowRecords.hasTimeout ||= settings.timeoutMs !== undefined;
     this.#assignments.slowRecords.call = 'handler';
     if (settings.by === 'partition') this.#assignments.forbidDraining();
@@ -356,7 +355,7 @@ export class GroupConsumer<Key = DefaultData, Value = DefaultData> implements As
   async close(): Promise<void> {
     this.#closing ??= this.#close(undefined);
     if (!this.#isLoopBusy()) return this.#closing;
-    const grace = deferred<void>();
+    const grace = Promise.withResolvers<void>();
     const timer = this.#deps.ports.timers.after(LOOP_GRACE_MS, () => grace.resolve());
     await Promise.race([this.#closing, grace.promise]);
     timer.cancel();

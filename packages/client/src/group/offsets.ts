@@ -12,11 +12,7 @@ import {
   isRetriable,
 } from '@relevo/client-connection/errors';
 import type { TopicPartition } from '@relevo/client-connection/topic-partition';
-import {
-  withTimeoutAndSignal,
-  deferred,
-  sleepUnlessAborted,
-} from '@relevo/client-connection/waiting';
+import { withTimeoutAndSignal, sleepUnlessAborted } from '@relevo/client-connection/waiting';
 import { assignmentFromPartitions } from '@relevo/client-core/group/group-member-state-machine';
 import type { AssignedTopicPartition } from '@relevo/client-core/group/group-member-state-machine';
 import type { ConsumerGroupMembership } from './consumer-group-membership.ts';
@@ -145,7 +141,7 @@ export class MemberOffsetsClient {
       temporary,
       offsets: offsets.map((offset) => committedOffset(offset)),
     };
-    const answered = deferred<MemberResponse>();
+    const answered = Promise.withResolvers<MemberResponse>();
     link.send({ case: 'commit', value }, (answer) => {
       if (answer !== undefined) answered.resolve(answer);
       else answered.reject(unreachable(this.#group));

@@ -7,8 +7,6 @@
  */
 import { setMaxListeners } from 'node:events';
 import type { TopicPartition } from '@relevo/client-connection/topic-partition';
-import { deferred } from '@relevo/client-connection/waiting';
-import type { Deferred } from '@relevo/client-connection/waiting';
 import type { PartitionReader } from '../consumer/partition-reader.ts';
 import type { OffsetRange } from './former-assignments.ts';
 import type { AssignedTopicPartition } from '@relevo/client-core/group/group-member-state-machine';
@@ -57,7 +55,7 @@ export class ConsumerOwnedPartition implements AssignedPartition {
   /** When the longest back-off of a failed record ends, in monotonic ms. */
   #retryAtMs = -Infinity;
   #inProgressCount = 0;
-  #idle: Deferred<void> | undefined;
+  #idle: PromiseWithResolvers<void> | undefined;
   readonly #abort = new AbortController();
 
   constructor(
@@ -189,7 +187,7 @@ export class ConsumerOwnedPartition implements AssignedPartition {
   /** Resolves when no record of this partition is being processed any more, or when the partition is lost. */
   idle(): Promise<void> {
     if (this.isIdle || this.isLost) return Promise.resolve();
-    this.#idle ??= deferred();
+    this.#idle ??= Promise.withResolvers();
     return this.#idle.promise;
   }
 

@@ -3,8 +3,6 @@
  * the committed offset never passes one that is not finished.
  */
 import { Fifo } from '@relevo/base/fifo';
-import { deferred } from '@relevo/client-connection/waiting';
-import type { Deferred } from '@relevo/client-connection/waiting';
 
 /** The processing state of one consumed record, or of several consecutive ones. */
 export interface InProgressRecords {
@@ -35,7 +33,7 @@ export class PartitionProcessingProgress {
   bytes = 0;
   stuckCount = 0;
   unfinishedCount = 0;
-  #allFinished: Deferred<void> | undefined;
+  #allFinished: PromiseWithResolvers<void> | undefined;
 
   /** The oldest unfinished records. Nothing after them can be committed yet. */
   get first(): InProgressRecords | undefined {
@@ -94,7 +92,9 @@ export class PartitionProcessingProgress {
    * there are none. A second call replaces the first call's promise, which then never resolves.
    */
   untilFinished(): Promise<void> | undefined {
-    return this.#unfinished.size === 0 ? undefined : (this.#allFinished = deferred()).promise;
+    return this.#unfinished.size === 0
+      ? undefined
+      : (this.#allFinished = Promise.withResolvers()).promise;
   }
 
   /** Marks all tracked records as dropped, so that no handler starts on them, and resets the counters. */

@@ -78,8 +78,7 @@ export class SlowRecordMonitor {
 
   #busyMs(id: object): number {
     const nowMs = this.#ports.clock.monotonicMs();
-    const sinceMs = this.#sinceMs.get(id) ?? nowMs;
-    this.#sinceMs.set(id, sinceMs);
+    const sinceMs = this.#sinceMs.getOrInsert(id, nowMs);
     return Math.round(nowMs - sinceMs);
   }
 }

@@ -5,7 +5,6 @@
 import { committedOffset } from '@relevo/rpc/gen/client/groups';
 import type { CommitOffsetsRequest } from '@relevo/rpc/gen/client/groups';
 import { RelevoError } from '@relevo/client-connection/errors';
-import { deferred } from '@relevo/client-connection/waiting';
 import type { AssignedPartitionManager } from './assigned-partition-manager.ts';
 import type { ConsumerOwnedPartition } from './ownership.ts';
 import { OFFSETS_PER_REQUEST_MAX } from './offsets.ts';
@@ -32,7 +31,7 @@ export class TransactionOffsetSnapshot {
    * committing: if one of them has failed, these offsets would skip its records.
    */
   readonly earlierEnded: Promise<void>;
-  readonly #ended = deferred<void>();
+  readonly #ended = Promise.withResolvers<void>();
   readonly #source: Source;
   readonly #dropped: string | undefined;
 

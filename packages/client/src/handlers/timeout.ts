@@ -1,6 +1,6 @@
 import type { TimerHandle, Timers } from '@relevo/base/ports';
 import { RelevoError } from '@relevo/client-connection/errors';
-import { deferred, onAbort } from '@relevo/client-connection/waiting';
+import { onAbort } from '@relevo/client-connection/waiting';
 import type { HandlerContext } from './handling-options.ts';
 
 interface TimeLimit {
@@ -31,7 +31,7 @@ export function withHandlerTimeout<Input, Context extends HandlerContext>(
     const follow = (): void => controller.abort(context.signal.reason);
     if (context.signal.aborted) follow();
     const stopListening = onAbort(context.signal, follow);
-    const late = deferred<never>();
+    const late = Promise.withResolvers<never>();
     let timer: TimerHandle | undefined;
     const wait = (leftMs: number): void => {
       if (leftMs > 0) {

@@ -85,9 +85,7 @@ export class ClientHealthEvaluator {
   #writerHealth(): PartHealth[] {
     const byTopic = new Map<string, HealthProblem[]>();
     for (const wait of this.#deps.producers.waits()) {
-      const problems = byTopic.get(wait.topic) ?? [];
-      problems.push(wait);
-      byTopic.set(wait.topic, problems);
+      byTopic.getOrInsert(wait.topic, []).push(wait);
     }
     return [...byTopic].map(([topic, problems]) =>
       reportedHealthOf(`the writers of topic "${topic}"`, { state: 'working', problems }),

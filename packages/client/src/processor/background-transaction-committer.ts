@@ -4,8 +4,6 @@
  * are paused, so the input records need not be processed again.
  */
 import type { InjectableIoPorts, TimerHandle } from '@relevo/base/ports';
-import { deferred } from '@relevo/client-connection/waiting';
-import type { Deferred } from '@relevo/client-connection/waiting';
 import type {
   TransactionRunRequest,
   TransactionRunner,
@@ -22,7 +20,7 @@ const ATTEMPTS_MAX = 100;
 export class BackgroundTransactionCommitter {
   readonly #timeoutMs: number;
   readonly #ports: Pick<InjectableIoPorts, 'clock' | 'timers'>;
-  #running: Deferred<void> | undefined;
+  #running: PromiseWithResolvers<void> | undefined;
   #timer: TimerHandle | undefined;
   #checkDueMs = 0;
   /** How long the event loop was blocked during the current attempt: the sum of the check timer's delays. */
@@ -42,7 +40,7 @@ export class BackgroundTransactionCommitter {
 
   /** Runs one transaction at a time. Its `work` must add the same records in each attempt. */
   async run(transactor: TransactionRunner, request: TransactionRunRequest<void>): Promise<void> {
-    const running = deferred<void>();
+    const running = Promise.withResolvers<void>();
     this.#running = running;
     this.#watch(0);
     const mayRepeat = (): boolean => {

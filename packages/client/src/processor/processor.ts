@@ -14,7 +14,7 @@ import { isRecordRefused } from '@relevo/client-core/partition-producer';
 import { RelevoError, toRelevoError } from '@relevo/client-connection/errors';
 import { invalidArgument, serializersOf } from '@relevo/client-connection/options';
 import type { TopicPartition } from '@relevo/client-connection/topic-partition';
-import { deferred, isDoneWithin, sleepUnlessAborted } from '@relevo/client-connection/waiting';
+import { isDoneWithin, sleepUnlessAborted } from '@relevo/client-connection/waiting';
 import type { Admin } from '../admin.ts';
 import type { ConsumerDeps } from '../consumer/consumer.ts';
 import { warnIfNoDeadLetterTopic } from '../consumer/dead-letters.ts';
@@ -62,11 +62,11 @@ class CommitRound {
   records = 0;
   bytes = 0;
   /** Resolving this commits the handled records now, instead of after `commitIntervalMs`. */
-  readonly due = deferred<void>();
+  readonly due = Promise.withResolvers<void>();
   /** Resolves when the transaction for these records begins. Later records go into the next transaction. */
-  readonly taken = deferred<void>();
+  readonly taken = Promise.withResolvers<void>();
   /** Resolves when this round's transaction has committed or failed. */
-  readonly ended = deferred<void>();
+  readonly ended = Promise.withResolvers<void>();
 }
 
 /** Caps a transaction at this multiple of `commitRecords` and `commitBytes`, so a backlog cannot time it out. */
@@ -84,7 +84,7 @@ export class Processor<Handler = never> {
   readonly #timeSlicer: TimeSlicer;
   readonly #commits: BackgroundTransactionCommitter;
   readonly #commitWait: TransactionCommitStallTracker;
-  #nextTurn = deferred<void>();
+  #nextTurn = Promise.withResolvers<void>();
   #round = new CommitRound();
   /** How many handled records trigger a commit: `commitRecords`, or fewer after brokers have rejected an output. */
   #roundRecordsMax: number;
@@ -109,7 +109,7 @@ export class Processor<Handler = never> {
     this.#commitWait = new TransactionCommitStallTracker(deps.ports.clock);
     this.#timeSlicer = new TimeSlicer(deps.ports.timers, () => {
       this.#nextTurn.resolve();
-      this.#nextTurn = deferred();
+      this.#nextTurn = Promise.withResolvers();
     });
     this.#consumer = new GroupConsumer(
       {

@@ -19,8 +19,7 @@ import type {
 import type { BrokerConnectionPool } from '@relevo/client-connection/broker-connection-pool';
 import { RelevoError, closedError } from '@relevo/client-connection/errors';
 import type { ClientMetadataManager } from '@relevo/client-connection/client-metadata-manager';
-import { withTimeoutAndSignal, deferred, isDoneWithin } from '@relevo/client-connection/waiting';
-import type { Deferred } from '@relevo/client-connection/waiting';
+import { withTimeoutAndSignal, isDoneWithin } from '@relevo/client-connection/waiting';
 import type { CloseDeadline } from '../close-deadline.ts';
 import type { ClientMetricCounters } from '../figures.ts';
 import type { HealthProblem } from '../health/health.ts';
@@ -489,8 +488,8 @@ export class Accumulator {
   }
 
   /** Resolves when all records accepted so far have succeeded or failed. `share` limits this to one producer. */
-  #untilSettled(share: ProducerBufferShare | undefined): Deferred<void> {
-    const all = deferred<void>();
+  #untilSettled(share: ProducerBufferShare | undefined): PromiseWithResolvers<void> {
+    const all = Promise.withResolvers<void>();
     this.#waiting.whenAdmitted({ share }, () => {
       let left = 1;
       const settled = (): void => {

@@ -227,9 +227,7 @@ export class DeduplicatedRecordWriter {
   };
 
   #orderOf(hash: number): KeyOrder {
-    const order = this.#keys.get(hash) ?? { hash, sending: 0, held: new Fifo() };
-    this.#keys.set(hash, order);
-    return order;
+    return this.#keys.getOrInsertComputed(hash, () => ({ hash, sending: 0, held: new Fifo() }));
   }
 
   #enqueue(entry: Entry): void {

@@ -13,8 +13,7 @@ import type { ProduceAttempt } from '@relevo/client-core/partition-producer';
 import type { ClientPorts } from '@relevo/client-connection/client-ports';
 import type { BrokerConnectionPool } from '@relevo/client-connection/broker-connection-pool';
 import { isAuthenticationFailure } from '@relevo/client-connection/errors';
-import { deferred, isDoneWithin } from '@relevo/client-connection/waiting';
-import type { Deferred } from '@relevo/client-connection/waiting';
+import { isDoneWithin } from '@relevo/client-connection/waiting';
 import type { ProducerBatch } from './producer-batch.ts';
 
 /** If a produce response takes this long, the metadata is refreshed, in case the leader has changed. */
@@ -66,7 +65,7 @@ export class ProduceChannel {
   #throttledUntilMs = -Infinity;
   #closed = false;
   /** With acks "none", set while the previous stream closes. Opening a new one earlier could reorder records. */
-  #ending: Deferred<void> | undefined;
+  #ending: PromiseWithResolvers<void> | undefined;
 
   constructor(
     address: string,
@@ -139,7 +138,7 @@ export class ProduceChannel {
     this.#isFull = false;
     const stream = this.#stream;
     this.#stream = undefined;
-    if (stream !== undefined && !this.#options.answered) this.#ending = deferred();
+    if (stream !== undefined && !this.#options.answered) this.#ending = Promise.withResolvers();
     stream?.end();
     await this.#ending?.promise;
   }

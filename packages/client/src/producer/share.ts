@@ -1,5 +1,4 @@
 /** One producer's part of an accumulator that several producers share. A batch can hold records of many producers. */
-import type { Deferred } from '@relevo/client-connection/waiting';
 
 interface Batch {
   onSettled(listener: () => void): void;
@@ -9,7 +8,7 @@ export class ProducerBufferShare {
   /** The unacknowledged batches, with the bytes that this producer has added to each. */
   readonly #parts = new Map<Batch, { bytes: number }>();
   /** This producer's pending `flush` calls. Closing it resolves them, even if shared batches are still in flight. */
-  readonly flushes: Set<Deferred<void>> = new Set();
+  readonly flushes: Set<PromiseWithResolvers<void>> = new Set();
   #bufferedBytes = 0;
   #isClosed = false;
 

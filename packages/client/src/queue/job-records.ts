@@ -1,6 +1,6 @@
 /** Reads the records of queue jobs directly from their topics, for `admin.queues.peek` and `redrive`. */
 import { RelevoError } from '@relevo/client-connection/errors';
-import { withTimeoutAndSignal, deferred } from '@relevo/client-connection/waiting';
+import { withTimeoutAndSignal } from '@relevo/client-connection/waiting';
 import type { AdminCallOptions, OffsetsQuery } from '../admin-options.ts';
 import type { DescribedTopic } from '../admin-results.ts';
 import { Consumer } from '../consumer/consumer.ts';
@@ -51,7 +51,7 @@ export async function* readOffsetRange(
     );
   try {
     for (const batches = consumer.batches(); ;) {
-      const next = deferred<IteratorResult<RawRecord[], unknown>>();
+      const next = Promise.withResolvers<IteratorResult<RawRecord[], unknown>>();
       batches.next().then(
         (result) => next.resolve(result),
         (error: RelevoError) => next.reject(error),

@@ -11,8 +11,7 @@ import type {
 } from '@relevo/rpc/gen/client/queues';
 import { toRelevoError, isRetriable } from '@relevo/client-connection/errors';
 import type { RelevoError } from '@relevo/client-connection/errors';
-import { deferred, isDoneBeforeAbort } from '@relevo/client-connection/waiting';
-import type { Deferred } from '@relevo/client-connection/waiting';
+import { isDoneBeforeAbort } from '@relevo/client-connection/waiting';
 import type { CoordinatorLinkDeps } from '../group/coordinator-link.ts';
 import type { OperationStall } from '../health/activity.ts';
 
@@ -55,7 +54,7 @@ export class QueueMembership {
   #address: string | undefined;
   #failures = 0;
   #isNewStream = true;
-  #left: Deferred<void> | undefined;
+  #left: PromiseWithResolvers<void> | undefined;
 
   constructor(
     memberId: string,
@@ -109,7 +108,7 @@ export class QueueMembership {
     this.#reportTimer?.cancel();
     this.#timer?.cancel();
     if (this.#stream === undefined) return;
-    this.#left = deferred();
+    this.#left = Promise.withResolvers();
     this.#stream.end();
     this.#expectResponse(LEAVE_MS);
     await isDoneBeforeAbort(this.#deps.deadline?.passed, this.#left.promise);

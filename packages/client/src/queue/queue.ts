@@ -12,7 +12,7 @@ import {
   closedError,
 } from '@relevo/client-connection/errors';
 import { DAY_MS, checkOptionNames, checkedNumber } from '@relevo/client-connection/options';
-import { deferred, isDoneBeforeAbort, onAbort } from '@relevo/client-connection/waiting';
+import { isDoneBeforeAbort, onAbort } from '@relevo/client-connection/waiting';
 import { HANDLER_DRAIN_TIMEOUT_MS } from '../close-deadline.ts';
 import type { DefaultData } from '../consumer/consumer-options.ts';
 import { deserializersOf } from '../consumer/deserializers.ts';
@@ -107,12 +107,12 @@ export class Queue<Key = DefaultData, Value = DefaultData> {
   readonly #ignoreFailure: () => void;
   readonly #stopListening: () => void;
   /** Resolves when the timeout of `close` expires, which ends its wait for running jobs. */
-  readonly #closeTimedOut = deferred<void>();
-  readonly #closed = deferred<void>();
+  readonly #closeTimedOut = Promise.withResolvers<void>();
+  readonly #closed = Promise.withResolvers<void>();
   /** One callback for each job that is waiting for its schema to load. Closing calls them to end the waits. */
   readonly #schemaWaits = new Set<() => void>();
   /** Resolves when the worker has joined the queue, or closes before that. */
-  readonly #joined = deferred<void>();
+  readonly #joined = Promise.withResolvers<void>();
   readonly #stopStarting = new AbortController();
   readonly #loops: Promise<void>[] = [];
   #reports: JobOutcomeCallbackRunner<Key, Value> | undefined;
@@ -406,7 +406,7 @@ export class Queue<Key = DefaultData, Value = DefaultData> {
 
   /** Keeps a job's lock renewed while its schema loads. If loading fails, the whole worker closes with that error. */
   async #holdUntilSchemaLoads(held: HeldJob, loading: Promise<void>): Promise<void> {
-    const wait = deferred<void>();
+    const wait = Promise.withResolvers<void>();
     const end = (): void => wait.resolve();
     this.#schemaWaits.add(end);
     held.renewal = 'automatic';

@@ -8,7 +8,7 @@ import type { ReceiptFinding, VerifyReceiptsResponse } from '@relevo/rpc/gen/cli
 import type { ClientPorts } from '@relevo/client-connection/client-ports';
 import type { BrokerConnectionPool } from '@relevo/client-connection/broker-connection-pool';
 import { abortedError } from '@relevo/client-connection/errors';
-import { deferred, onAbort, sleepUnlessAborted } from '@relevo/client-connection/waiting';
+import { onAbort, sleepUnlessAborted } from '@relevo/client-connection/waiting';
 
 export interface WriteReceiptQueryDeps {
   readonly ports: ClientPorts;
@@ -57,7 +57,7 @@ async function call(
   const aborted = (): Error => abortedError('verifying receipts', { cause: signal?.reason });
   for (let attempt = 0; ; attempt++) {
     if (signal?.aborted === true) throw aborted();
-    const stopped = deferred<never>();
+    const stopped = Promise.withResolvers<never>();
     const stopListening = onAbort(signal, () => stopped.reject(aborted()));
     try {
       const deadlineMs = Math.max(1, Math.ceil(endMs - ports.clock.monotonicMs()));

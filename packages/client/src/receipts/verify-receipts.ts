@@ -83,9 +83,7 @@ async function inquire(deps: VerifyDeps, inquiries: readonly Inquiry[]): Promise
   const byBroker = new Map<number, Inquiry[]>();
   for (const inquiry of inquiries) {
     for (const id of holdersOf(places.of(asked(inquiry.claim)))) {
-      const own = byBroker.get(id) ?? [];
-      byBroker.set(id, own);
-      own.push(inquiry);
+      byBroker.getOrInsert(id, []).push(inquiry);
     }
   }
   await Promise.all(

@@ -8,7 +8,7 @@ import {
   closedError,
   isRetriable,
 } from '@relevo/client-connection/errors';
-import { deferred, onAbort } from '@relevo/client-connection/waiting';
+import { onAbort } from '@relevo/client-connection/waiting';
 import type { CoordinatorLinkDeps } from '../group/coordinator-link.ts';
 import { findCoordinatorInMetadata } from '../group/coordinator.ts';
 
@@ -94,7 +94,7 @@ async function callOnce<Request, Response>(
   const address = current();
   if (address === undefined)
     throw new RpcError('UNAVAILABLE', 'there is no coordinator at the moment');
-  const ended = deferred<never>();
+  const ended = Promise.withResolvers<never>();
   const stopWatching = metadata.onChange(() => {
     if (current() !== address)
       ended.reject(new RpcError('CANCELLED', 'the coordinator has changed'));

@@ -5,7 +5,6 @@
  *   open, draining --a write fails | timeout | a record is added while draining--> failed
  */
 import { RelevoError, toRelevoError } from '@relevo/client-connection/errors';
-import { deferred } from '@relevo/client-connection/waiting';
 import type { Accumulator } from '../producer/accumulator.ts';
 import type { PreparedRecord } from '../producer/prepared-record.ts';
 import type { SendHandle } from '../producer/producer-batch.ts';
@@ -15,7 +14,7 @@ export class OpenTransaction {
   readonly attempt: number;
   readonly #accumulator: Accumulator;
   readonly #abort = new AbortController();
-  readonly #over = deferred<void>();
+  readonly #over = Promise.withResolvers<void>();
   #state: 'open' | 'draining' | 'complete' | 'failed' = 'open';
   #failure: RelevoError | undefined;
   #unanswered = 0;

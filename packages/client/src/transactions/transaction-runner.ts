@@ -9,7 +9,7 @@ import { isRecordRefused } from '@relevo/client-core/partition-producer';
 import type { ProducerIdentity } from '@relevo/client-core/partition-producer';
 import { RelevoError, abortedError, closedError } from '@relevo/client-connection/errors';
 import type { RelevoErrorCode } from '@relevo/client-connection/errors';
-import { deferred, isDoneWithin, onAbort } from '@relevo/client-connection/waiting';
+import { isDoneWithin, onAbort } from '@relevo/client-connection/waiting';
 import { Accumulator } from '../producer/accumulator.ts';
 import type { AccumulatorDeps, ProducerTopicWaitCause } from '../producer/accumulator.ts';
 import { OpenTransaction } from './open-transaction.ts';
@@ -190,7 +190,7 @@ export class TransactionRunner {
 
   /** Gets the producer epoch, and waits for earlier transactions that commit offsets of the same consumer. */
   async #begin({ signal, offsets }: TransactionRunRequest<unknown>): Promise<ProducerIdentity> {
-    const aborted = deferred<never>();
+    const aborted = Promise.withResolvers<never>();
     const stopListening = onAbort(signal, () =>
       aborted.reject(abortedError('the transaction', { cause: signal?.reason })),
     );
@@ -216,7 +216,7 @@ export class TransactionRunner {
     { work, offsets, signal }: TransactionRunRequest<Result>,
   ): Promise<Result> {
     const { transactionalId, timeoutMs } = this.#settings;
-    const interrupted = deferred<never>();
+    const interrupted = Promise.withResolvers<never>();
     const interrupt = (error: RelevoError): void => {
       open.fail(error);
       interrupted.reject(open.failure ?? error);

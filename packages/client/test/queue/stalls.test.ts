@@ -1,5 +1,4 @@
 /** What operators see of a reader that does not move, and that they see nothing of one that is well. */
-import { deferred } from '@relevo/client-connection/waiting';
 import { SIMULATION_START_WALL_CLOCK_MS } from '@relevo/simulation/simulated-process';
 import { expect, test } from 'vitest';
 import { upTo } from '../group/group-world.ts';
@@ -118,7 +117,7 @@ test(
     async (scene) => {
       const { client, world, cluster } = scene;
       await scene.write(4);
-      const mended = deferred();
+      const mended = Promise.withResolvers();
       const handler = async ({ partition, offset }): Promise<void> => {
         if (partition === 1 && offset === 1) await mended.promise;
       };

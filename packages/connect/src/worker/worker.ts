@@ -4,7 +4,6 @@ import { setTimeout as sleep } from 'node:timers/promises';
 import { BATCH_BYTES_MAX } from '@relevo/base/limits';
 import type { HealthProblem, Producer, Relevo } from '@relevo/client';
 import {
-  deferred,
   transactionalMemberFactoryOf,
   onAbort,
   reportedHealthOf,
@@ -100,7 +99,7 @@ function once(call: () => void): () => void {
 
 /** Gives up after FINISH_MS, or a pipeline that has failed would keep its process from ending. */
 async function closeConnector({ connector, logger }: Pipeline): Promise<void> {
-  const late = deferred<void>();
+  const late = Promise.withResolvers<void>();
   const timer = setTimeout(() => {
     logger.warn('the connector has not closed in time', {});
     late.resolve();
@@ -120,7 +119,7 @@ class Worker {
   readonly #deps: PipelineTaskDeps;
   readonly #status: PipelineStatusWriter;
   readonly #tasks = new Map<PipelineTask, Promise<void>>();
-  readonly #closed = deferred<void>();
+  readonly #closed = Promise.withResolvers<void>();
   #failure: { readonly error: unknown } | undefined;
   #lastEnded: PipelineTask | undefined;
 

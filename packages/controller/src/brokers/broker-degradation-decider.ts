@@ -283,9 +283,7 @@ export class BrokerDegradationDecider {
   }
 
   #of(id: BrokerId): WatchedBroker {
-    const watched = this.#watched.get(id) ?? new WatchedBroker();
-    this.#watched.set(id, watched);
-    return watched;
+    return this.#watched.getOrInsertComputed(id, () => new WatchedBroker());
   }
 }
 

@@ -22,9 +22,7 @@ function hashOf(value: unknown): number {
     hash.text(JSON.stringify(value) ?? 'undefined');
     return hash.value();
   }
-  const hash = hashes.get(value) ?? hashOfObject(value);
-  hashes.set(value, hash);
-  return hash;
+  return hashes.getOrInsertComputed(value, () => hashOfObject(value));
 }
 
 function hashOfObject(value: object): number {

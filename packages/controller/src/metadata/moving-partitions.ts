@@ -16,8 +16,7 @@ const found = new WeakMap<LiveOrSoftDeletedTopic, readonly MovingPartition[]>();
 
 export function* movingPartitions(image: ClusterImage): Iterable<MovingPartition> {
   for (const topic of image.storedTopics.values()) {
-    const moving = found.get(topic) ?? movingIn(topic);
-    found.set(topic, moving);
+    const moving = found.getOrInsertComputed(topic, () => movingIn(topic));
     yield* moving;
   }
 }

@@ -56,8 +56,7 @@ export function replicaCopiesLedBy(
       // unavailable, because its share would go unused.
       if (!isBrokerEligibleToLead(image, target)) continue;
       for (const [key, rate] of rates) {
-        const count = counts.get(key) ?? { rate, all: 0, here: 0 };
-        counts.set(key, count);
+        const count = counts.getOrInsertComputed(key, () => ({ rate, all: 0, here: 0 }));
         count.all += 1;
         if (leader === id) count.here += 1;
       }

@@ -165,9 +165,7 @@ export class MirroredStateBuilder {
 
   #setOffset(key: OffsetCommitKey, value: OffsetCommitValue | undefined): void {
     const { group, topic, partition } = key;
-    const known =
-      this.#offsets.get(topic) ?? new Map<string, OffsetCommitKey & OffsetCommitValue>();
-    this.#offsets.set(topic, known);
+    const known = this.#offsets.getOrInsertComputed(topic, () => new Map());
     if (value !== undefined) known.set(nameOf(key), { ...key, ...value });
     else known.delete(nameOf(key));
     if (known.size === 0) this.#offsets.delete(topic);

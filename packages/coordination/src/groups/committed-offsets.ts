@@ -150,11 +150,8 @@ export class CommittedOffsets {
 
   /** Returns the group's offsets in a topic, and adds an empty entry if there is none. */
   topic(groupId: string, topic: string): TopicCommittedOffsets {
-    let topics = this.#groups.get(groupId);
-    if (topics === undefined) this.#groups.set(groupId, (topics = new Map()));
-    let offsets = topics.get(topic);
-    if (offsets === undefined) topics.set(topic, (offsets = new TopicCommittedOffsets()));
-    return offsets;
+    const topics = this.#groups.getOrInsertComputed(groupId, () => new Map());
+    return topics.getOrInsertComputed(topic, () => new TopicCommittedOffsets());
   }
 
   delete(groupId: string, topic: string, partition: number): void {

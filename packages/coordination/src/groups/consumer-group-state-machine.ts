@@ -406,8 +406,7 @@ export class ConsumerGroupStateMachine {
   // --------------------------------------------------------------------------------- targets and topics
 
   #rebalance(change: ConsumerGroupDraft, reason: string): void {
-    let watch = this.#watches.get(change.before.id);
-    if (watch === undefined) this.#watches.set(change.before.id, (watch = new RebalanceTracker()));
+    const watch = this.#watches.getOrInsertComputed(change.before.id, () => new RebalanceTracker());
     rebalance(change, reason, this.#deps, watch);
   }
 

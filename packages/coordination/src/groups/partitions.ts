@@ -67,9 +67,7 @@ export function addPartition(
   topicId: string,
   partition: number,
 ): void {
-  const numbers = partitions.get(topicId);
-  if (numbers === undefined) partitions.set(topicId, new Set([partition]));
-  else numbers.add(partition);
+  partitions.getOrInsertComputed(topicId, () => new Set()).add(partition);
 }
 
 export const sortedPartitionNumbers = (numbers: Iterable<number>): number[] =>

@@ -64,8 +64,7 @@ export class RebalanceHistory {
     }
     this.#rebalances.set(epoch, rebalance);
     for (const [topicId, partitions] of rebalance.moves) {
-      let moves = this.#lastMoves.get(topicId);
-      if (moves === undefined) this.#lastMoves.set(topicId, (moves = new Map()));
+      const moves = this.#lastMoves.getOrInsertComputed(topicId, () => new Map());
       for (const [partition, afterMs] of partitions) {
         // Skip the partition if a newer rebalance has moved it. Rebalances can be replayed out of
         // order, because each is written to the log a second time when it completes.

@@ -75,9 +75,7 @@ export class DelayedJobs {
     const pages = new Map<number, DelayedJob[]>();
     for (const job of jobs) {
       const page = this.#pageOf(job.offset);
-      const all = pages.get(page) ?? this.#jobsOf(page);
-      pages.set(page, all);
-      all.push(job);
+      pages.getOrInsertComputed(page, () => this.#jobsOf(page)).push(job);
       this.#added(job);
     }
     for (const [page, all] of pages) this.#storeGrown(page, all.sort(byOffset));

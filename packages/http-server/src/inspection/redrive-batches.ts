@@ -111,9 +111,7 @@ export class RedriveBatches {
         return true;
       }
       const { key, value, headers } = copyRecord({ ...record, headers: letter.headers });
-      const jobs = step.get(letter.topic) ?? [];
-      jobs.push({ ...letter, key, value, headers });
-      step.set(letter.topic, jobs);
+      step.getOrInsert(letter.topic, []).push({ ...letter, key, value, headers });
       bytes += maxEncodedRecordBytes(record);
       return taken.push(offset) < limit && bytes < RECORD_PAGE_BYTES;
     };

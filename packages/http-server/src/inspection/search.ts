@@ -136,9 +136,8 @@ export class RecordSearch {
       checkTopicHasPartition(topic, range.partition);
       const leader = topic.partitions[range.partition]?.leader ?? NO_BROKER;
       const broker = leader === NO_BROKER ? this.#deps.nodeId : leader;
-      const led = byLeader.get(broker) ?? [];
+      const led = byLeader.getOrInsert(broker, []);
       led.splice(range.partition === likely ? 0 : led.length, 0, range);
-      byLeader.set(broker, led);
     }
     return byLeader;
   }

@@ -88,9 +88,7 @@ async function elect(
 function byTopic(results: readonly ElectionOutcome[]): readonly ReplicaElectionResult[] {
   const topics = new Map<string, ElectionOutcome[]>();
   for (const outcome of results) {
-    const known = topics.get(outcome.topic);
-    if (known === undefined) topics.set(outcome.topic, [outcome]);
-    else known.push(outcome);
+    topics.getOrInsert(outcome.topic, []).push(outcome);
   }
   return [...topics].map(([topic, outcomes]) =>
     replicaElectionResult({ topic, partitionResult: outcomes.map(resultOf) }),

@@ -175,9 +175,7 @@ async function locateAll(
   const found = new Map<BrokerId, Set<string>>();
   for (const name of names) {
     const brokerId = await routing.coordinator(routed, name);
-    const known = found.get(brokerId);
-    if (known === undefined) found.set(brokerId, new Set([name]));
-    else known.add(name);
+    found.getOrInsertComputed(brokerId, () => new Set()).add(name);
   }
   return found;
 }

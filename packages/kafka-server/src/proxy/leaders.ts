@@ -31,15 +31,11 @@ export function splitTopicsByBroker<Topic, Partition>(
     const byBroker = new Map<BrokerId, Partition[]>();
     for (const partition of partitionsOf(topic)) {
       const broker = brokerOf(topic, partition);
-      const known = byBroker.get(broker);
-      if (known === undefined) byBroker.set(broker, [partition]);
-      else known.push(partition);
+      byBroker.getOrInsert(broker, []).push(partition);
     }
     for (const [broker, partitions] of byBroker) {
       const part = withOnly(topic, partitions);
-      const known = found.get(broker);
-      if (known === undefined) found.set(broker, [part]);
-      else known.push(part);
+      found.getOrInsert(broker, []).push(part);
     }
   }
   return found;

@@ -48,8 +48,7 @@ export function createProduceProxyApi(
   if (api.key !== PRODUCE) return undefined;
   const places = new WeakMap<KafkaClientState, Map<string, Place>>();
   return withKafkaApiHandler<ProduceRequest, ProduceResponse>(api, (request, call, respond) => {
-    const known = places.get(call.client) ?? new Map<string, Place>();
-    places.set(call.client, known);
+    const known = places.getOrInsertComputed(call.client, () => new Map());
     new ProxiedProduce({ api, ask, routing, places: known }, request, call, respond).start();
   });
 }

@@ -75,9 +75,9 @@ export function groupShareResultsByTopic<Data>(
   };
   for (const { at, isRefused, data } of answers) {
     const currentLeader = isRefused && client.onlyBroker === undefined ? hintFor(at) : NO_HINT;
-    const partitions = topics.get(at.topicId) ?? [];
-    partitions.push({ ...data, partitionIndex: at.partition, currentLeader });
-    topics.set(at.topicId, partitions);
+    topics
+      .getOrInsert(at.topicId, [])
+      .push({ ...data, partitionIndex: at.partition, currentLeader });
   }
   const responses = [...topics].map(([topicId, partitions]) => ({ topicId, partitions }));
   return { responses, nodeEndpoints: [...leaders.values()] };

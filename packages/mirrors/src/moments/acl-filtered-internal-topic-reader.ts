@@ -50,11 +50,9 @@ export class AclFilteredInternalTopicReader {
   /** Hashes the ACLs, roles and topic renames that decide what the caller may see. Equal on all brokers. */
   maskId({ principal }: Caller): string {
     const { acls, roleMembers, storedTopics } = this.#deps.image();
-    const rules = [acls, roleMembers].map((entries) => {
-      const digest = this.#digests.get(entries) ?? digestOf([...entries.keys()]);
-      this.#digests.set(entries, digest);
-      return digest;
-    });
+    const rules = [acls, roleMembers].map((entries) =>
+      this.#digests.getOrInsertComputed(entries, () => digestOf([...entries.keys()])),
+    );
     const renamed = [...storedTopics.values()].flatMap((topic) =>
       lastTopicNameOf(topic) === topic.storageName ? [] : `${topic.id} ${lastTopicNameOf(topic)}`,
     );

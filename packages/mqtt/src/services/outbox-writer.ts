@@ -57,8 +57,7 @@ export class MqttWillAndQos2TopicWriter {
     if (id !== undefined && topicStateVerdict(image, id, 'append') !== 'allowed') return;
     const name = partitionName(topic, partition);
     const key = `${shard} ${name}`;
-    const writer = this.#writers.get(key) ?? { isBusy: false, hasMore: true };
-    this.#writers.set(key, writer);
+    const writer = this.#writers.getOrInsertComputed(key, () => ({ isBusy: false, hasMore: true }));
     writer.hasMore = true;
     if (writer.isBusy) return;
     writer.isBusy = true;

@@ -167,9 +167,7 @@ export class ControllerEventLogger {
     for (const change of changes) {
       const event = moveEvent(change);
       if (event === undefined) continue;
-      const same = events.get(event) ?? [];
-      same.push(change);
-      events.set(event, same);
+      events.getOrInsert(event, []).push(change);
     }
     for (const [event, same] of events) {
       if (same.length > LINES_MAX) this.#logger.info(event, { partitions: same.length });

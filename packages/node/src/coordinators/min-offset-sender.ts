@@ -217,8 +217,7 @@ export class MinCommittedOffsetSender {
         this.#send(leader, reportFloorsRequest({ ...common, sequence: ++this.#sequence, topics }));
       const answer = await send([]);
       if (answer === undefined) return;
-      const wanted = answer.listsWanted ? answer.wanted : ledBy(leader, before);
-      for (const part of inParts(wanted.flatMap(floorsOf))) await send(part);
+      for (const part of inParts(answer.wanted.flatMap(floorsOf))) await send(part);
     };
     await Promise.all(
       [...brokers.values()].filter(({ fenced }) => !fenced).map(({ id }) => reportTo(id)),
@@ -255,25 +254,21 @@ export class MinCommittedOffsetSender {
   }
 
   #protectedIn(topics: Topics): ReadonlySet<string> {
-    let names = this.#protectedNames.get(topics);
-    if (names === undefined) {
-      names = new Set(
-        [...topics.values()].filter((one) => this.#isProtected(one)).map(({ name }) => name),
-      );
-      this.#protectedNames.set(topics, names);
-    }
-    return names;
+    return this.#protectedNames.getOrInsertComputed(
+      topics,
+      () =>
+        new Set(
+          [...topics.values()].filter((one) => this.#isProtected(one)).map(({ name }) => name),
+        ),
+    );
   }
 
   #isProtected(topic: LiveTopic): boolean {
-    let isProtected = this.#protects.get(topic);
-    if (isProtected === undefined) {
+    return this.#protects.getOrInsertComputed(topic, () => {
       const settings = topicSettings(topic.config, this.#deps.topicDefaults);
       const scope = settings.groupProtectsRetention;
-      isProtected = !topic.internal && (scope === 'queues' ? this.#isProtectedByDefault : scope);
-      this.#protects.set(topic, isProtected);
-    }
-    return isProtected;
+      return !topic.internal && (scope === 'queues' ? this.#isProtectedByDefault : scope);
+    });
   }
 }
 
@@ -299,12 +294,6 @@ function lowestOf(offsets: readonly CoordinatorMinOffsets[]): Lowest {
   }
   return all;
 }
-
-const ledBy = (broker: BrokerId, topics: Topics): WantedFloors[] =>
-  [...topics.values()].map(({ id, partitions }) => ({
-    topicId: id,
-    partitions: partitions.flatMap(({ leader }, number) => (leader === broker ? [number] : [])),
-  }));
 
 /** Splits a report into requests of at most `MIN_COMMITTED_REPORT_PARTITIONS_MAX` partitions. */
 function* inParts(topics: readonly TopicFloors[]): Generator<readonly TopicFloors[]> {

@@ -87,11 +87,7 @@ export class ControllerClient {
   /** Returns a shared channel to the presumed active controller. Report the outcome with `failed` or `succeeded`. */
   channel(): RpcChannel {
     const address = this.#locator.address();
-    const known = this.#channels.get(address);
-    if (known !== undefined) return known;
-    const channel = this.#deps.transport.dial(address);
-    this.#channels.set(address, channel);
-    return channel;
+    return this.#channels.getOrInsertComputed(address, () => this.#deps.transport.dial(address));
   }
 
   /**

@@ -120,8 +120,7 @@ export class InterBrokerCalls extends InterBrokerConnections implements NodeComp
     handler?: NoInfer<(request: Request) => Promise<Response>>,
   ): InterBrokerCall<Request, Response> {
     const { name } = call;
-    const link = this.#lanes.get(lane) ?? this.#newLane(attach !== undefined);
-    this.#lanes.set(lane, link);
+    const link = this.#lanes.getOrInsertComputed(lane, () => this.#newLane(attach !== undefined));
     return async (broker, request, deadlineMs = DEADLINE_MS) => {
       if (broker === this.#localId && handler) return handler(request);
       try {

@@ -184,9 +184,7 @@ export class LeaderProxyShareSource implements ShareRecordSource {
     const byLeader = new Map<BrokerId, PartitionAddress[]>();
     for (const at of partitions.flat()) {
       const leader = this.#leaderOf(at);
-      const led = byLeader.get(leader) ?? [];
-      led.push(at);
-      byLeader.set(leader, led);
+      byLeader.getOrInsert(leader, []).push(at);
     }
     const all = [...byLeader];
     const first = Math.floor(this.#deps.random.float() * all.length);

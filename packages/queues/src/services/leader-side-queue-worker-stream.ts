@@ -196,8 +196,7 @@ export class LeaderSideQueueWorkerStream implements QueueWorkerStreamListener<Re
   wake(lockMs: number): Promise<void> | undefined {
     if (!this.#isWorkerIdle || !this.#isOverdue) return undefined;
     if (this.#waking !== undefined) return this.#waking.ended;
-    let resolve = (): void => undefined;
-    const ended = new Promise<void>((done) => (resolve = done));
+    const { promise: ended, resolve } = Promise.withResolvers<void>();
     const timer = this.#deps.timers.after(Math.min(WAKE_MS, lockMs / 4), () => {
       this.#isWorkerIdle = false;
       end();

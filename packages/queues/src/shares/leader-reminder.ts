@@ -76,9 +76,7 @@ export class LeaderReminder {
       const leader =
         findTopicOfPartition(image(), id)?.partitions[id.partition]?.leader ?? NO_BROKER;
       if (leader === NO_BROKER) continue;
-      const ids = byLeader.get(leader) ?? [];
-      ids.push(id);
-      byLeader.set(leader, ids);
+      byLeader.getOrInsert(leader, []).push(id);
     }
     await Promise.all(
       [...byLeader].map(([leader, ids]) =>

@@ -82,14 +82,10 @@ export class MinCommittedOffsetReports {
   }
 
   #minOffsetsOf(role: LeaderRole, name: CoordinatorTopic): MinCommittedOffsets {
-    let minOffsets = this.#minOffsets.get(role);
-    if (minOffsets === undefined) {
-      minOffsets = {
-        [GROUPS_TOPIC]: new MinCommittedOffsets(),
-        [SHARE_STATE_TOPIC]: new MinCommittedOffsets(),
-      };
-      this.#minOffsets.set(role, minOffsets);
-    }
+    const minOffsets = this.#minOffsets.getOrInsertComputed(role, () => ({
+      [GROUPS_TOPIC]: new MinCommittedOffsets(),
+      [SHARE_STATE_TOPIC]: new MinCommittedOffsets(),
+    }));
     return minOffsets[name];
   }
 

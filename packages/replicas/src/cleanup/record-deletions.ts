@@ -148,9 +148,7 @@ export class RecordDeletions {
   }
 
   #add(deletion: Deletion): void {
-    const ofRole = this.#waiting.get(deletion.role);
-    if (ofRole === undefined) this.#waiting.set(deletion.role, new Set([deletion]));
-    else ofRole.add(deletion);
+    this.#waiting.getOrInsertComputed(deletion.role, () => new Set()).add(deletion);
     this.#count += 1;
   }
 

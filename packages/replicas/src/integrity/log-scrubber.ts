@@ -156,13 +156,10 @@ export class LogScrubber implements ReplicaBackgroundWork {
   }
 
   #passesOf(log: PartitionLog, nowMs: number): Passes {
-    let passes = this.#passes.get(log);
-    if (passes === undefined) {
+    return this.#passes.getOrInsertComputed(log, () => {
       const dueMs = nowMs + this.#jitter(log, 0) * this.#options.intervalMs;
-      passes = { begun: 0, dueMs, sinceMs: nowMs };
-      this.#passes.set(log, passes);
-    }
-    return passes;
+      return { begun: 0, dueMs, sinceMs: nowMs };
+    });
   }
 
   /** Starts to check a log for damage, and schedules its next check. Undefined if the log is empty or offline. */

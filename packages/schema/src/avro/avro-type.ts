@@ -132,9 +132,7 @@ export class AvroType {
     if (groups === undefined) {
       groups = this.#byShape[form] = new Map();
       for (const branch of this.branches) {
-        const group = groups.get(branch.shape(form)) ?? [];
-        group.push(branch);
-        groups.set(branch.shape(form), group);
+        groups.getOrInsert(branch.shape(form), []).push(branch);
       }
     }
     return groups;

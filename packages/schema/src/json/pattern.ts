@@ -193,14 +193,11 @@ class Automaton {
 
   #state(instructions: Instruction[], budget: SchemaWorkBudget): number {
     const key = instructions.map(({ id }) => id).join();
-    let state = this.#stateIndexes.get(key);
-    if (state === undefined) {
+    return this.#stateIndexes.getOrInsertComputed(key, () => {
       budget.spend(20);
       allocate(200 + 16 * instructions.length);
-      state = this.#states.push({ instructions, next: [] }) - 1;
-      this.#stateIndexes.set(key, state);
-    }
-    return state;
+      return this.#states.push({ instructions, next: [] }) - 1;
+    });
   }
 
   #add(next: Instruction[], { reads, asserts, steps = 1 }: Partial<Instruction> = {}): Instruction {
@@ -282,8 +279,7 @@ function characterTest(tree: AST.Node): CharacterTest {
     case 'CharacterSet':
       // A native RegExp is safe here: `\d`, `\p{Letter}` and the like each match one character.
       return (code) => {
-        let set = characterSets.get(tree.raw);
-        if (set === undefined) characterSets.set(tree.raw, (set = new RegExp(tree.raw, 'u')));
+        const set = characterSets.getOrInsertComputed(tree.raw, () => new RegExp(tree.raw, 'u'));
         return set.test(String.fromCodePoint(code));
       };
     default:

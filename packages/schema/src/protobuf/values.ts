@@ -46,8 +46,7 @@ export function readProtobufFields(
       if (earlier !== undefined && earlier !== field) found.delete(earlier);
       cases.set(oneof, field);
     }
-    const values = found.get(field) ?? [];
-    found.set(field, values);
+    const values = found.getOrInsert(field, []);
     spend(1);
     if (wireType === WireType.StartGroup) {
       const start = reader.pos;

@@ -133,9 +133,7 @@ export class MetadataWatches {
     const changed = new Map<LiveTopicMetadata, number[]>();
     for (const { topic, partition } of partitions) {
       if (createdIds.has(topic.id) || topic.deletion !== undefined) continue;
-      const numbers = changed.get(topic);
-      if (numbers === undefined) changed.set(topic, [partition]);
-      else numbers.push(partition);
+      changed.getOrInsert(topic, []).push(partition);
     }
     // A client must learn that a topic has become compacted, although no partition has changed.
     for (const topic of delta.reconfiguredTopics)

@@ -115,8 +115,7 @@ export class ClientSequencedSendForwarder {
   ): Promise<PartitionWriteResult> {
     const key = `${topic.id}/${numbers.partition}/${numbers.producerId}`;
     const before = this.#turns.get(key);
-    let done = (): void => undefined;
-    const mine = new Promise<void>((resolve) => (done = resolve));
+    const { promise: mine, resolve: done } = Promise.withResolvers<void>();
     const turn = before === undefined ? mine : before.then(() => mine);
     this.#turns.set(key, turn);
     const writer = this.#writer(topic, numbers);

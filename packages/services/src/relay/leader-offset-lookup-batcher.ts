@@ -65,8 +65,7 @@ export class LeaderOffsetLookupBatcher {
       this.#lanes.set(name, lane);
     }
     const key = `${at.topicId}/${at.partition}/${at.spec}/${at.isHidden}/${at.endOfEpoch}`;
-    const question = lane.queued.get(key) ?? { at, waiters: [] };
-    lane.queued.set(key, question);
+    const question = lane.queued.getOrInsertComputed(key, () => ({ at, waiters: [] }));
     this.#schedule(lane);
     return new Promise((resolve) => question.waiters.push(resolve));
   }

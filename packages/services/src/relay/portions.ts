@@ -37,9 +37,7 @@ export function splitIntoBatches(
   records.forEach((record, index) => {
     const partition = choosePartition(topic, record, layout);
     const own = measureRecord(record, index, layout.wallMs, limit);
-    const others = byPartition.get(partition);
-    if (others === undefined) byPartition.set(partition, [own]);
-    else others.push(own);
+    byPartition.getOrInsert(partition, []).push(own);
   });
   const portions: BatchPortion[] = [];
   for (const [partition, own] of byPartition) {

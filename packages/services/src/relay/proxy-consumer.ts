@@ -215,9 +215,7 @@ export class ProxyConsumer {
         this.#retryLater([position], this.#whyNotLed(position));
         continue;
       }
-      const others = byLeader.get(leader);
-      if (others === undefined) byLeader.set(leader, [position]);
-      else others.push(position);
+      byLeader.getOrInsert(leader, []).push(position);
     }
     for (const [leader, positions] of byLeader) {
       for (const position of positions) position.busy = true;

@@ -343,15 +343,12 @@ export class ProxyProducer {
     // The topic id alone is not enough for the map key: a deleted topic can be restored with the
     // same id under a new name, and acknowledgements must carry that new name.
     const key = `${topic.id}/${topic.name}/${partition}`;
-    let lane = this.#lanes.get(key);
-    if (lane === undefined) {
+    return this.#lanes.getOrInsertComputed(key, () => {
       const { id: topicId, name } = topic;
       const queue = new PartitionWriteQueue(name, partition, this.#pendingBytes);
       const writer = this.writerFor(topic, partition, this.#deps.leaders);
-      lane = { key, topicId, queue, writer, busy: false };
-      this.#lanes.set(key, lane);
-    }
-    return lane;
+      return { key, topicId, queue, writer, busy: false };
+    });
   }
 
   async #run(lane: Lane): Promise<void> {

@@ -189,17 +189,12 @@ export class RecordSchemaValidator {
 
   #idChecksOf(topic: LiveTopic): readonly SchemaIdCheck[] {
     const image = this.#deps.image();
-    let byTopic = this.#idChecks.get(image);
-    if (byTopic === undefined) this.#idChecks.set(image, (byTopic = new Map()));
-    let checks = byTopic.get(topic);
-    if (checks === undefined) byTopic.set(topic, (checks = schemaIdChecks(image, topic)));
-    return checks;
+    const byTopic = this.#idChecks.getOrInsertComputed(image, () => new Map());
+    return byTopic.getOrInsertComputed(topic, () => schemaIdChecks(image, topic));
   }
 
   #rulesOf(topic: LiveTopic): readonly KeyOrValueSchemaRule[] {
-    let rules = this.#rules.get(topic);
-    if (rules === undefined) this.#rules.set(topic, (rules = schemaValidationRules(topic)));
-    return rules;
+    return this.#rules.getOrInsertComputed(topic, () => schemaValidationRules(topic));
   }
 }
 

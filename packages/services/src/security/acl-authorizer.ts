@@ -305,8 +305,7 @@ class AclIndex {
       append(this.roles, user, `Role:${role}`);
     for (const rule of source.acls.values()) {
       const key = patternKey(rule.type, rule.name, rule.prefixed);
-      const ofPattern: ByPrincipal = this.#patterns.get(key) ?? new Map<string, Acl[]>();
-      this.#patterns.set(key, ofPattern);
+      const ofPattern = this.#patterns.getOrInsertComputed(key, () => new Map());
       append(ofPattern, rule.principal, rule);
       append(this.byPrincipal, rule.principal, rule);
       if (rule.prefixed) this.#prefixLengths.add(rule.name.length);
@@ -355,7 +354,5 @@ const patternKey = (type: ResourceType, name: string, prefixed: boolean): string
   `${type}${prefixed ? '^' : '='}${name}`;
 
 function append<Item>(lists: Map<string, Item[]>, key: string, item: Item): void {
-  const list = lists.get(key);
-  if (list === undefined) lists.set(key, [item]);
-  else list.push(item);
+  lists.getOrInsert(key, []).push(item);
 }

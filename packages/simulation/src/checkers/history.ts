@@ -88,18 +88,14 @@ export class ClientHistory {
   }
 
   read(consumer: string, read: RecordSeenByConsumer): void {
-    const reads = this.#reads.get(consumer);
-    if (reads === undefined) this.#reads.set(consumer, [read]);
-    else reads.push(read);
+    this.#reads.getOrInsert(consumer, []).push(read);
   }
 
   /**
    * A consumer was told that the offsets from `from` up to `to` were deleted before it read them.
    */
   gap(consumer: string, gap: OffsetGap): void {
-    const gaps = this.#gaps.get(consumer);
-    if (gaps === undefined) this.#gaps.set(consumer, [gap]);
-    else gaps.push(gap);
+    this.#gaps.getOrInsert(consumer, []).push(gap);
   }
 
   get sent(): readonly SentRecord[] {
@@ -240,9 +236,7 @@ export class ClientHistory {
     const partitions = new Map<number, SentRecord[]>();
     for (const sent of this.#sent.values()) {
       if (sent.offset < 0) continue;
-      const list = partitions.get(sent.partition);
-      if (list === undefined) partitions.set(sent.partition, [sent]);
-      else list.push(sent);
+      partitions.getOrInsert(sent.partition, []).push(sent);
     }
     for (const list of partitions.values()) {
       list.sort((a, b) => a.offset - b.offset);

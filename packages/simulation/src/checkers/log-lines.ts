@@ -41,8 +41,7 @@ export class LogLineChecker {
       this.kept.add(`${process} ${to.slice(to.lastIndexOf('/') + 1)}`);
     }
     const name = typeof partition === 'string' ? partition : typeof from === 'string' ? from : '';
-    const known = this.#offline.get(process) ?? new Set<string>();
-    this.#offline.set(process, known);
+    const known = this.#offline.getOrInsertComputed(process, () => new Set());
     if (event === OFFLINE) {
       if (known.has(name)) yield `L4: ${process} reported twice that ${name} is offline`;
       known.add(name);

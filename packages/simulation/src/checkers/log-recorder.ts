@@ -128,8 +128,7 @@ export class PartitionAppendRecorder {
 
   #recordWrittenBatches(broker: number, partition: string, bytes: Uint8Array): void {
     const { nowMs } = this.#world;
-    const batches = this.#batches.get(partition) ?? new Map<string, ObservedBatchAppend>();
-    this.#batches.set(partition, batches);
+    const batches = this.#batches.getOrInsertComputed(partition, () => new Map());
     for (const { at, sizeInBytes } of batchesOf(bytes)) {
       const { partitionLeaderEpoch, baseOffset } = readBatchHeader(bytes, at);
       const key = `${partitionLeaderEpoch}/${baseOffset}`;

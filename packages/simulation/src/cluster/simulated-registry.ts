@@ -19,8 +19,7 @@ export function simulatedSchemaRegistryGet({
   const channels = new Map<string, RpcChannel>();
   return async ({ origin, path }) => {
     const url = new URL(path, origin);
-    const channel = channels.get(origin) ?? transport.dial(url.host);
-    channels.set(origin, channel);
+    const channel = channels.getOrInsertComputed(origin, () => transport.dial(url.host));
     const answer = await answerTo(channel, url);
     return { status: answer ? 200 : 404, location: undefined, text: JSON.stringify(answer ?? {}) };
   };

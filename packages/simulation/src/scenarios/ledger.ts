@@ -129,8 +129,7 @@ export const coordinatorFrameworkScenario: Scenario = scriptedScenario(
     /** Increments or reads a random counter of the partition, and checks that the value is not stale. */
     async function call(number: number): Promise<void> {
       const counter = prng.pick(COUNTERS);
-      const known = answered.get(`${number}/${counter}`) ?? [];
-      answered.set(`${number}/${counter}`, known);
+      const known = answered.getOrInsert(`${number}/${counter}`, []);
       const add = prng.chance(0.7);
       const atLeast = Math.max(0, ...known);
       const value = await ask(number, { counter, add });

@@ -77,8 +77,7 @@ export class SimulationCoverageTotals {
 
   add(counts: Readonly<Record<string, number>>): void {
     for (const [name, times] of Object.entries(counts)) {
-      const entry = this.#all.get(name) ?? { runs: 0, times: 0 };
-      this.#all.set(name, entry);
+      const entry = this.#all.getOrInsertComputed(name, () => ({ runs: 0, times: 0 }));
       entry.times += times;
       if (times > 0) entry.runs++;
     }

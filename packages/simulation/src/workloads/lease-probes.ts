@@ -24,8 +24,7 @@ export function probeReplacedLeaderReads(cluster: InvariantCheckedCluster): () =
     for (const { id, io, leaderEpoch, highWatermark: offset } of leaders) {
       if (io.hasLease() || leaders.every((other) => other.leaderEpoch <= leaderEpoch)) continue;
       const key = `${name} in epoch ${leaderEpoch}`;
-      const sinceMs = replacedMs.get(key) ?? world.nowMs;
-      replacedMs.set(key, sinceMs);
+      const sinceMs = replacedMs.getOrInsertComputed(key, () => world.nowMs);
       if (world.nowMs - sinceMs < allowedMs) continue;
       world.count('checked: replaced leaders');
       const { kind } = await io.read(at, { ...ONE_BYTE, offset });

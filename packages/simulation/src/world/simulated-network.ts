@@ -133,12 +133,7 @@ export class SimulatedNetwork {
   }
 
   host(name: string): NetworkHost {
-    let host = this.#hosts.get(name);
-    if (host === undefined) {
-      host = new NetworkHost(name);
-      this.#hosts.set(name, host);
-    }
-    return host;
+    return this.#hosts.getOrInsertComputed(name, () => new NetworkHost(name));
   }
 
   /** Open connections, including half-open ones. */
@@ -148,14 +143,13 @@ export class SimulatedNetwork {
 
   link(from: NetworkHost, to: NetworkHost): NetworkLink {
     const key = `${from.name}>${to.name}`;
-    let link = this.#links.get(key);
-    if (link === undefined) {
-      link = new NetworkLink(from, to, this.#profile, this.prng.split(`link/${key}`), (packet) =>
-        this.overhear?.(from.name, to.name, packet),
-      );
-      this.#links.set(key, link);
-    }
-    return link;
+    return this.#links.getOrInsertComputed(
+      key,
+      () =>
+        new NetworkLink(from, to, this.#profile, this.prng.split(`link/${key}`), (packet) =>
+          this.overhear?.(from.name, to.name, packet),
+        ),
+    );
   }
 
   // ------------------------------------------------------------------------------- faults

@@ -159,12 +159,7 @@ export class SimulationWorld {
    * The process with this name, on a host with the same name. Created on first use, but not booted.
    */
   process(name: string): SimulatedProcess {
-    let process = this.#processes.get(name);
-    if (process === undefined) {
-      process = this.#makeProcess(name);
-      this.#processes.set(name, process);
-    }
-    return process;
+    return this.#processes.getOrInsertComputed(name, () => this.#makeProcess(name));
   }
 
   get processes(): readonly SimulatedProcess[] {

@@ -49,8 +49,7 @@ export class TopologyRunComparison {
     const changelog = this.#clean.plan.graph.internalTopic(store, 'changelog');
     const expected = lastValues(this.#newRecords(this.#clean, changelog));
     const actual = lastValues(this.#newRecords(this.#other, changelog));
-    const agreed = this.#lastEqualStores.get(store) ?? new Map<string, string>();
-    this.#lastEqualStores.set(store, agreed);
+    const agreed = this.#lastEqualStores.getOrInsertComputed(store, () => new Map());
     for (const key of new Set([...expected.keys(), ...actual.keys()])) {
       if (layout.kind === 'windows' && layout.isIncidental?.(key)) continue;
       const before = agreed.get(key) ?? DELETED;

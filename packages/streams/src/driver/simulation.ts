@@ -3,7 +3,6 @@
  * a task redoes its lost work before the next task runs, so faults must not change the output.
  */
 import { assert } from '@relevo/base/assert';
-import { deferred } from '@relevo/client/internal';
 import type { KeyLocation } from '../api.ts';
 import { StreamsWorkCounters, addStreamsCounters } from '../metrics.ts';
 import type { StateStoreQuerySource } from '../queries.ts';
@@ -57,7 +56,7 @@ export class TopologySimulation implements StreamTaskHost, StateStoreQuerySource
   #wallMs: number;
   /** The topology for newly started tasks. It is rebuilt after each injected fault, as a new process would do. */
   #currentPlan: TopologyPlan;
-  #woken = deferred<void>();
+  #woken = Promise.withResolvers<void>();
 
   constructor(newPlan: () => TopologyPlan, wallMs: number, faults?: FaultPicker) {
     this.plan = this.#currentPlan = newPlan();
@@ -192,7 +191,7 @@ export class TopologySimulation implements StreamTaskHost, StateStoreQuerySource
       for (;;) {
         if (task.run(() => recordsLeft-- > 0) || task.state.isFull) return false;
         if (!task.isWaiting) break;
-        await (this.#woken = deferred()).promise;
+        await (this.#woken = Promise.withResolvers()).promise;
       }
     }
     task.announce({ isLeaving: false });
@@ -203,7 +202,7 @@ export class TopologySimulation implements StreamTaskHost, StateStoreQuerySource
     for (;;) {
       const checkpoint = task.checkpoint();
       if (!task.state.isDraining) return checkpoint;
-      await (this.#woken = deferred()).promise;
+      await (this.#woken = Promise.withResolvers()).promise;
     }
   }
 

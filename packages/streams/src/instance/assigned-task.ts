@@ -8,7 +8,6 @@ import { setTimeout as sleep } from 'node:timers/promises';
 import { RelevoError } from '@relevo/client';
 import {
   SLOW_CALL_MS,
-  deferred,
   slowCallProblem,
   addUnfinishedWorkToActivity,
 } from '@relevo/client/internal';
@@ -59,7 +58,7 @@ export class AssignedTask {
   /** When a sample first saw the task check or restore its stores, in monotonic ms. */
   #restoringSinceMs: number | undefined;
   readonly #abort = new AbortController();
-  readonly #ended = deferred<void>();
+  readonly #ended = Promise.withResolvers<void>();
 
   constructor(stage: SubTopology, partition: number, sources: readonly OwnedPartition[]) {
     this.stage = stage;

@@ -12,7 +12,6 @@ import {
   TransactionCommitStallTracker,
   HangingCallTracker,
   toRelevoError,
-  deferred,
   transactionalMemberFactoryOf,
   ioPortsOfClient,
   retryUntilAvailable,
@@ -77,7 +76,7 @@ export class StreamsInstance implements StreamTaskHost, StateStoreQuerySource {
   /** The end of each partition's last gap of expired records, so that a retry does not count the gap twice. */
   readonly #gapEnds = new Map<string, number>();
   readonly #closed = new AbortController();
-  #due = deferred<void>();
+  #due = Promise.withResolvers<void>();
   #committing: Promise<void> = Promise.resolve();
   /** Resolves when no task that has ended writes to a local store any more. */
   #endedSettled: Promise<void> = Promise.resolve();
@@ -168,7 +167,7 @@ export class StreamsInstance implements StreamTaskHost, StateStoreQuerySource {
       this.plan.graph.settings.commitIntervalMs,
     );
     for (await this.#due.promise; !signal.aborted; await this.#due.promise) {
-      this.#due = deferred();
+      this.#due = Promise.withResolvers();
       interval.refresh();
       this.#committing = this.#commit().catch((error: unknown) => this.#fail(error));
       await this.#committing;

@@ -4,12 +4,7 @@ import { errorMessageOf } from '@relevo/base/errors';
 import { backoffMs } from '@relevo/base/retry';
 import type { RetryPolicy } from '@relevo/base/retry';
 import { Semaphore } from '@relevo/base/semaphore';
-import {
-  deferred,
-  errorClassAndCodeText,
-  isSkipRetriesError,
-  onAbort,
-} from '@relevo/client/internal';
+import { errorClassAndCodeText, isSkipRetriesError, onAbort } from '@relevo/client/internal';
 import type { AsyncCall, RecordInfo } from '../api.ts';
 import { DeepCopiedValueSnapshot } from '../copy.ts';
 import { durationText } from '../durations.ts';
@@ -99,7 +94,7 @@ async function callOnce(
   taskEnded: AbortSignal,
 ): Promise<DeepCopiedValueSnapshot> {
   const controller = new AbortController();
-  const outcome = deferred<DeepCopiedValueSnapshot>();
+  const outcome = Promise.withResolvers<DeepCopiedValueSnapshot>();
   const abort = (reason: Error): void => {
     outcome.reject(reason);
     controller.abort(reason);

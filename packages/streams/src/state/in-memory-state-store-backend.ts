@@ -18,9 +18,7 @@ export class InMemoryStateStoreBackend implements StateStoreBackend {
 
   open(changelogId: string, partition: number): LocalStateStore {
     const name = `${changelogId}/${partition}`;
-    const store = this.#stores.get(name) ?? new MemoryStore(this.#keysInMemoryMax);
-    this.#stores.set(name, store);
-    return store;
+    return this.#stores.getOrInsertComputed(name, () => new MemoryStore(this.#keysInMemoryMax));
   }
 
   release(changelogId: string, partition: number): void {

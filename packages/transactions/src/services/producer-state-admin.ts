@@ -88,9 +88,7 @@ export class ProducerStateAdmin {
     const byLeader = new Map<BrokerId, NamedPartition[]>();
     for (const partition of numbers) {
       const leader = this.#leaderOf({ topic, partition });
-      const led = byLeader.get(leader) ?? [];
-      led.push({ topic, partition });
-      byLeader.set(leader, led);
+      byLeader.getOrInsert(leader, []).push({ topic, partition });
     }
     return merged(
       await Promise.all([...byLeader].map(([leader, led]) => this.#describe(leader, led))),

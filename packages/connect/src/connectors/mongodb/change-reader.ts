@@ -3,7 +3,7 @@
  * minutes after a downtime. So the stream has its own client without a socket timeout, and pings show that the server lives.
  */
 import { Buffer } from 'node:buffer';
-import { deferred, onAbort } from '@relevo/client/internal';
+import { onAbort } from '@relevo/client/internal';
 import type { AbstractCursor, ChangeStream, Document, MongoClient } from 'mongodb';
 import { RAW_BSON_AGGREGATE_OPTIONS } from './connection.ts';
 import type { MongoConnection, MongoDriver } from './connection.ts';
@@ -135,7 +135,7 @@ async function within<Value>(
   ms: number,
   signal: AbortSignal,
 ): Promise<Value | undefined> {
-  const over = deferred<undefined>();
+  const over = Promise.withResolvers<undefined>();
   const end = (): void => over.resolve(undefined);
   const [timer, stopListening] = [setTimeout(end, ms), onAbort(signal, end)];
   try {

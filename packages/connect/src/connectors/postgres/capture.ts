@@ -8,7 +8,7 @@
  * else.
  */
 import type { ClientLogger } from '@relevo/client';
-import { deferred, onAbort } from '@relevo/client/internal';
+import { onAbort } from '@relevo/client/internal';
 import type { SinkRecord, SourceBatch, SourceRecord, SourceTopics } from '../../connector.ts';
 import { FatalError } from '../../errors.ts';
 import { decode, isObject } from '../../values.ts';
@@ -284,7 +284,7 @@ export class PostgresCapture {
   /** Yields a batch, and returns once Relevo has committed its records and all changed positions. */
   async *#commit(records: readonly SourceRecord[] = []): AsyncIterable<Batch> {
     const { positions, signal } = this.#deps;
-    const stored = deferred<void>();
+    const stored = Promise.withResolvers<void>();
     const stopListening = onAbort(signal, () => stored.resolve());
     yield { records, positions: positions.takeChanged(), committed: () => stored.resolve() };
     await stored.promise.finally(stopListening);

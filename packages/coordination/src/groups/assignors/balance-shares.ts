@@ -9,9 +9,7 @@ export function balanceMemberAssignments(shares: readonly AssignorMemberPartitio
   const readers = new Map<string, AssignorMemberPartitions[]>();
   for (const share of shares) {
     for (const topicId of share.member.topics) {
-      const others = readers.get(topicId);
-      if (others === undefined) readers.set(topicId, [share]);
-      else others.push(share);
+      readers.getOrInsert(topicId, []).push(share);
     }
   }
   const poorestFirst = [...shares];

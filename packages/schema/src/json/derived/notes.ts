@@ -53,9 +53,7 @@ export function markUndefinablePropsOptionalInSchema(object: JsonObject, name: s
 function parse(comment: string): Map<string, string[]> {
   const notes = new Map<string, string[]>();
   for (const [note, value] of new URLSearchParams(comment.match(/(?<=relevo:)\S+/g)?.join('&'))) {
-    const values = notes.get(note) ?? [];
-    values.push(value);
-    notes.set(note, values);
+    notes.getOrInsert(note, []).push(value);
   }
   // Limit the length of this list, because it is searched for every value that is validated.
   notes.get('inexact')?.splice(INEXACT_KEYWORDS_MAX);

@@ -89,11 +89,7 @@ export function memoizeSubschemas<Node extends object>(
 ): (node: Node) => LibrarySubschema {
   const parts = new WeakMap<Node, LibrarySubschema>();
   return (node) => {
-    const known = parts.get(node);
-    if (known !== undefined) return known;
-    const part = new LibrarySubschema(describe(node));
-    parts.set(node, part);
-    return part;
+    return parts.getOrInsertComputed(node, () => new LibrarySubschema(describe(node)));
   };
 }
 

@@ -228,8 +228,7 @@ export class SimulatedKafkaClient {
       choose: (apiKey, oldest, newest) => {
         const [from, to] = this.#options.versions?.get(apiKey) ?? [oldest, newest];
         const [min, max] = [Math.max(from, oldest), Math.min(to, newest)];
-        const drawn = this.#versions.get(apiKey) ?? this.prng.integer(min, max);
-        this.#versions.set(apiKey, drawn);
+        const drawn = this.#versions.getOrInsertComputed(apiKey, () => this.prng.integer(min, max));
         const knowsIds = (this.#versions.get(MetadataApi.key) ?? 0) >= TOPIC_IDS_FROM;
         const last = knowsIds ? max : Math.min(max, TOPIC_NAMES_TO.get(apiKey) ?? max);
         return Math.min(Math.max(drawn, min), last);

@@ -130,20 +130,15 @@ export class SimulatedKafkaProducer implements WorkloadProducer {
 
   #queue(topic: string, partition: number): PartitionQueue {
     const key = `${topic} ${partition}`;
-    let queue = this.#queues.get(key);
-    if (queue === undefined) {
-      queue = {
-        topic,
-        partition,
-        waiting: [],
-        batches: [],
-        epoch: 0,
-        sequence: 0,
-        isUnsure: false,
-      };
-      this.#queues.set(key, queue);
-    }
-    return queue;
+    return this.#queues.getOrInsertComputed(key, () => ({
+      topic,
+      partition,
+      waiting: [],
+      batches: [],
+      epoch: 0,
+      sequence: 0,
+      isUnsure: false,
+    }));
   }
 
   #run(): void {

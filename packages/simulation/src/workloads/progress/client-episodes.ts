@@ -1,6 +1,5 @@
 /** Faults of the applications in the scenario `progress`, and states of theirs that only look like faults. */
 import { defined } from '@relevo/base/assert';
-import { deferred } from '@relevo/client/internal';
 import { assertInSimulation } from '../../cluster/run.ts';
 import { beginEventLoopStalls } from '../../faults/late-timers.ts';
 import { FAULT_DURATION_MS, isConsumedByAppProcess } from './episode.ts';
@@ -22,8 +21,8 @@ export async function hangNextHandler(
   { world, progress }: FaultEpisodeContext,
   services: readonly ApplicationProcess[],
 ): Promise<Hang> {
-  const hanging = deferred<Hang>();
-  const released = deferred<void>();
+  const hanging = Promise.withResolvers<Hang>();
+  const released = Promise.withResolvers<void>();
   const hang = async (
     service: ApplicationProcess,
     record: HandledRecordOrJob,
