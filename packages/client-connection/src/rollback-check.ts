@@ -1,6 +1,6 @@
 /**
  * Detects that the brokers' disks were restored from an older copy. Usually a broker notices that
- * itself (see `SeenBrokerIncarnations`), but not in older releases, or if it never restarted after the copy was
+ * itself (see `SeenBrokerIncarnations`), but not if it never restarted after the copy was
  * made. The only sign then is a lower leader epoch than the client has already seen.
  *
  * Stale metadata looks the same. So if the lower epoch persists, the client confirms it with

@@ -12,7 +12,7 @@ const NAMED_MAX = 16;
 export class SeenBrokerIncarnations {
   #brokers: readonly (BrokerMetadata & { readonly start: string })[] = [];
 
-  /** The ids of the brokers' data directories. Older brokers do not report one, and are left out. */
+  /** The ids of the brokers' data directories.  */
   get directoryIds(): readonly string[] {
     return this.#brokers.map(({ start }) => start.slice(0, start.indexOf('/')));
   }

@@ -97,10 +97,7 @@ export class GroupAdmin {
     try {
       await groups.callHere('describeShareGroup', { group });
     } catch (error) {
-      const code = error instanceof ApiError ? error.code : undefined;
-      // Delete it as a consumer group if it is not a share group (GROUP_ID_NOT_FOUND), or if the
-      // cluster does not support share groups yet (UNSUPPORTED_VERSION).
-      if (code !== 'GROUP_ID_NOT_FOUND' && code !== 'UNSUPPORTED_VERSION') throw error;
+      if (!(error instanceof ApiError) || error.code !== 'GROUP_ID_NOT_FOUND') throw error;
       return groupService.callHere(caller, 'deleteGroup', { group });
     }
     return deleteShareGroup(caller, group);

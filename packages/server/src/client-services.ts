@@ -396,10 +396,7 @@ function buildQueues(
   const queueDeps = { ...env, access, freshness, shares, queueSettings };
   const workerDeps = { ...queueDeps, nodeId, partitions, groups, fetchBudget, topics };
   const queues = new QueueAdmin({ ...workerDeps, offsets, leaders });
-  const workers = new WorkerStreams(config['group.consumer.disconnect.grace.ms'], {
-    ...workerDeps,
-    brokerCalls,
-  });
+  const workers = new WorkerStreams(config['group.consumer.disconnect.grace.ms'], workerDeps);
   const sharesOfLeaders = new LeaderProxyShareSource({
     ...env,
     nodeId,

@@ -1,6 +1,5 @@
 /** `relevo cluster decommission`, `degrade` and `can-stop`. */
 import { setTimeout as delay } from 'node:timers/promises';
-import { RelevoError } from '@relevo/client';
 import { Argument, Option, type Command } from 'commander';
 import {
   commandAction,
@@ -93,9 +92,7 @@ async function decommission(
     );
     return;
   }
-  const warnings = out.json
-    ? []
-    : await brokers.planDecommission(broker, { force }).then(({ notes }) => notes, noneIfOld);
+  const warnings = out.json ? [] : (await brokers.planDecommission(broker, { force })).notes;
   if (warnings.length > 0) out.note(...warnings);
   const plan = await brokers.decommission(broker, { force });
   const begun = `decommissioning broker ${broker}: ${movePlanSummary(plan)}`;
@@ -116,12 +113,6 @@ async function decommission(
     () =>
       `broker ${broker} is removed, after ${durationText(tookMs)}; its data is no longer needed`,
   );
-}
-
-/** A `catch` handler for a decommission's dry run: returns no warnings if the cluster is too old for dry runs. */
-function noneIfOld(error: unknown): readonly string[] {
-  if (error instanceof RelevoError && error.code === 'UNSUPPORTED_VERSION') return [];
-  throw error;
 }
 
 async function degrade(

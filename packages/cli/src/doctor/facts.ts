@@ -132,7 +132,7 @@ export interface BootstrapBrokerClusterReport {
   readonly mirrorsFailure?: string | undefined;
   /** The topics that have `topic.frozen=true`. */
   readonly frozenTopics?: readonly string[] | undefined;
-  /** Whether ACLs let each share group write to its dead-letter topic. Undefined without ACLs or on old brokers. */
+  /** Whether ACLs let each share group write to its dead-letter topic. Undefined without ACLs . */
   readonly deadLetterRights?: readonly DeadLetterRight[] | undefined;
   /** Undefined without ACLs, or if the user may not list them. */
   readonly acls?: readonly Acl[] | undefined;

@@ -51,7 +51,7 @@ import type {
   LockedJobsDelivery,
   OpenWorkStreamMessage,
   HeldJobsReclaimRequest,
-  ReceivedQueueLeaderResponse,
+  QueueLeaderToWorkerResponse,
   TopicJobCredit,
   NewPartitionLeadersNotice,
 } from './leader-messages.ts';
@@ -97,7 +97,7 @@ export interface QueueLeaderLinkDeps extends Pick<
   /** Opens a stream to the leader at this address. */
   readonly open: (
     address: string,
-    events: StreamEvents<ReceivedQueueLeaderResponse>,
+    events: StreamEvents<QueueLeaderToWorkerResponse>,
   ) => RpcStreamSender<WorkerToQueueLeaderRequest>;
 }
 
@@ -105,7 +105,7 @@ export interface QueueLeaderLinkEvents {
   /** Whether jobs may go on after their leader has been silent for the lease, to be claimed at the next leader. */
   awaitsFailover(): boolean;
   /** Called with each message from the leader, before its jobs are passed on. */
-  onRules(response: ReceivedQueueLeaderResponse): void;
+  onRules(response: QueueLeaderToWorkerResponse): void;
   /** Called when the leader names new leaders, or with none when it refuses a request because it does not lead. */
   onLeaders(leaders: readonly NewPartitionLeadersNotice[]): void;
   onJob(job: HeldJob): void;
@@ -375,7 +375,7 @@ export class QueueLeaderLink implements JobAcknowledgementChannel {
     this.#send({ open, stop: resumes });
   }
 
-  #onResponse(response: ReceivedQueueLeaderResponse): void {
+  #onResponse(response: QueueLeaderToWorkerResponse): void {
     const tickMs = this.#tickMs;
     this.#hasResponse = true;
     this.#isStopped ||= response.stopped;
@@ -385,22 +385,22 @@ export class QueueLeaderLink implements JobAcknowledgementChannel {
     this.#events.onRules(response);
     // The leader does not vouch for the jobs that it calls lost. So those that move to a new leader
     // must leave before the lease is renewed.
-    if (response.leaders?.length) this.#events.onLeaders(response.leaders);
+    if (response.leaders.length > 0) this.#events.onLeaders(response.leaders);
     this.#lease.renew(response.clockMs);
     this.#pending.retryForMs = this.leaseMs;
     const nowMs = this.#deps.clock.monotonicMs();
-    if (response.cancelled?.length) this.#onEndedCancelled(response.cancelled, response.lost);
+    if (response.cancelled.length > 0) this.#onEndedCancelled(response.cancelled, response.lost);
     for (const outcome of response.outcomes) this.#pending.answered(outcome, nowMs);
-    for (const answer of response.claims ?? []) {
+    for (const answer of response.claims) {
       this.#claims.get(answer.id)?.(answer);
       this.#claims.delete(answer.id);
     }
     if (this.#state === 'closed') return;
-    if (response.outcomes.some(isNotLeader) || response.claims?.some(isNotLeader))
+    if (response.outcomes.some(isNotLeader) || response.claims.some(isNotLeader))
       this.#events.onLeaders([]);
     for (const jobs of response.jobs) this.#onJobs(jobs, response);
-    if (response.lost?.length) this.loseJobs(isAmong(response.lost), NEW_LEADER);
-    if (response.cancelled?.length) this.#onCancelled(response.cancelled);
+    if (response.lost.length > 0) this.loseJobs(isAmong(response.lost), NEW_LEADER);
+    if (response.cancelled.length > 0) this.#onCancelled(response.cancelled);
     for (const topic of response.drained) {
       const source = this.sources[topic];
       if (source !== undefined && source.credit > 0) source.isDrained = true;
@@ -417,13 +417,13 @@ export class QueueLeaderLink implements JobAcknowledgementChannel {
         do: `"relevo queue failed ${group}" lists them`,
       });
     }
-    this.#maySuspendHeartbeats = response.allowsRest === true && !response.problems?.length;
+    this.#maySuspendHeartbeats = response.allowsRest && response.problems.length === 0;
     this.#suspendHeartbeatsIfIdle(nowMs);
     this.#events.onHeard();
   }
 
   /** Marks the cancelled jobs whose last acknowledgement is in flight, so that its outcome is not taken for a failure of the job. */
-  #onEndedCancelled(cancelled: readonly CancelledJob[], lost: readonly CancelledJob[] = []): void {
+  #onEndedCancelled(cancelled: readonly CancelledJob[], lost: readonly CancelledJob[]): void {
     // The leader also lists lost jobs as cancelled.
     const [isCancelled, isLost] = [isAmong(cancelled), isAmong(lost)];
     for (const job of this.#pending.sentJobs())
@@ -441,7 +441,7 @@ export class QueueLeaderLink implements JobAcknowledgementChannel {
 
   #onJobs(
     jobs: LockedJobsDelivery,
-    { clockMs: sentMs, attemptsMax }: ReceivedQueueLeaderResponse,
+    { clockMs: sentMs, attemptsMax }: QueueLeaderToWorkerResponse,
   ): void {
     const { topicId, leaderEpoch, attempt, records } = jobs;
     const source = this.sources[jobs.topic];

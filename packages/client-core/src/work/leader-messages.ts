@@ -140,29 +140,6 @@ export interface QueueLeaderToWorkerResponse {
   readonly leaders: readonly NewPartitionLeadersNotice[];
   readonly lost: readonly CancelledJob[];
   readonly allowsRest: boolean;
-  readonly deletedJobs: number;
+  /** A leader of 0.5 does not send it to a relaying broker. */
+  readonly deletedJobs?: number | undefined;
 }
-
-type MayLack<Message, Key extends keyof Message> = Omit<Message, Key> & Partial<Pick<Message, Key>>;
-
-/** A request as a leader gets it. An older broker that relays for a worker leaves out the newer fields. */
-export interface ReceivedQueueWorkerRequest extends Omit<
-  MayLack<WorkerToQueueLeaderRequest, 'claims' | 'rests'>,
-  'open'
-> {
-  readonly open: MayLack<OpenWorkStreamMessage, 'canClaim'> | undefined;
-}
-
-/** A response as a worker gets it. Between brokers, an older leader leaves out the newer fields. */
-export type ReceivedQueueLeaderResponse = MayLack<
-  QueueLeaderToWorkerResponse,
-  | 'takesClaims'
-  | 'isUnordered'
-  | 'claims'
-  | 'cancelled'
-  | 'leaders'
-  | 'lost'
-  | 'problems'
-  | 'allowsRest'
-  | 'deletedJobs'
->;

@@ -424,7 +424,6 @@ function askedJob(job: JobReceipt | JobName): {
   const topic = checkedString('the topic of the receipt', job.topic);
   if (isName(job)) {
     const jobId = checkedRecordId('jobId', job.jobId);
-    // An older broker ignores the name. It refuses this offset, where it would act on the job at 0.
     const asked = { topic, partition: 0, offset: -1, jobId };
     return { asked, label: `job ${JSON.stringify(jobId)} of ${topic}` };
   }

@@ -1,5 +1,4 @@
 /** A queue's rate limit, judged by when handlers start. */
-import type { RpcChannel } from '@relevo/base/ports';
 import { expect, test } from 'vitest';
 import { queueScenario } from './queue-world.ts';
 import type { QueueWorld } from './queue-world.ts';
@@ -133,39 +132,6 @@ test.for([{}, { by: 'key' }] as const)(
       },
     )(),
 );
-
-test.for([
-  [true, ['failed']],
-  [false, ['failed', 'jobs']],
-] as const)(
-  'a worker that says prioritized: %s only when it joins, as SDK 0.3 does',
-  ([prioritized, served]) =>
-    queueScenario(async (scene) => {
-      await Promise.all([scene.write(30), scene.write(30, 'failed')]);
-      const { transport } = await scene.world.boot('old');
-      const dial = transport.dial.bind(transport);
-      transport.dial = (...target) => withoutPriorities(dial(...target));
-      const options = { topics: ['failed', 'jobs'], prioritized, ...perSecond(10) };
-      scene.work(await scene.worker('a', options, { transport }));
-      await scene.untilStarted(20);
-      expect(new Set(scene.started.slice(5).map(({ job }) => job.topic))).toEqual(new Set(served));
-    }, 3)(),
-);
-
-/** Removes `prioritized` from the first message to each leader. */
-function withoutPriorities(channel: RpcChannel): RpcChannel {
-  const open = channel.open.bind(channel);
-  channel.open = (method, events) => {
-    const stream = open(method, events);
-    const send = stream.send.bind(stream);
-    stream.send = (message) => {
-      const first = (message as { open?: object }).open;
-      return send(first ? { ...message, open: { ...first, prioritized: undefined } } : message);
-    };
-    return stream;
-  };
-  return channel;
-}
 
 test.for([2, 50, 2_000])('urgent jobs come first at %i jobs a second', (max) =>
   queueScenario(async (scene) => {

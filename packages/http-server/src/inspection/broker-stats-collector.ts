@@ -114,7 +114,7 @@ export class BrokerStatsCollector {
         log && {
           startOffset: log[0],
           endOffset: log[1],
-          isContiguous: log[3] ?? false,
+          isContiguous: log[3],
           sizeBytes: hasSizes ? log[2] : undefined,
         }
       );
@@ -224,7 +224,7 @@ const logsHere = (
       ),
     ]);
 
-function diskHere({ logs }: BrokerStatsCollectorDeps): BrokerDiskUsageAndProblems {
+function diskHere({ logs }: BrokerStatsCollectorDeps): { freeBytes: number; usedBytes: number } {
   const { freeBytes, topics } = logs.describe(INTERNAL_CALLER, []);
   return {
     freeBytes,

@@ -53,8 +53,8 @@ export class InternalTopics {
 
   /**
    * Creates the topic unless it exists. Any broker may call this, also several at once. Rejects with an ApiError:
-   * INVALID_REPLICATION_FACTOR if there are too few brokers yet, UNSUPPORTED_VERSION during the upgrade from a version
-   * without internal topics, TOPIC_ALREADY_EXISTS if a client created a topic with this name under an old version.
+   * INVALID_REPLICATION_FACTOR if there are too few brokers yet, TOPIC_ALREADY_EXISTS if
+   * a client created a topic with this name under an old version.
    */
   async ensure({ name, ...topic }: InternalTopic): Promise<void> {
     if (this.find(name) !== undefined) return;

@@ -1,4 +1,4 @@
-/** The calls that a partition's leader makes for a queue's rate limit: for permits, and for a worker's priorities. */
+/** The call with which a partition's leader gets permits under a queue's rate limit. */
 import type { BrokerId } from '@relevo/base/ids';
 import { createRpcRoute } from '@relevo/base/ports';
 import type { RpcRoute } from '@relevo/base/ports';
@@ -7,7 +7,6 @@ import type {
   RateLimitPermitPoll,
 } from '@relevo/coordination/shares/permit-bucket';
 import { PermitsService } from '@relevo/rpc/gen/cluster/permits';
-import type { IsPrioritizedRequest, IsPrioritizedResponse } from '@relevo/rpc/gen/cluster/permits';
 import type { InterBrokerConnections } from './inter-broker-connections.ts';
 
 /** The permits in an answer that misses this deadline are lost. A call to a dead broker ends sooner, when it is fenced. */
@@ -23,15 +22,3 @@ export const pollRatePermits = (
 export const ratePermitsRpcRoute = (
   serve: (poll: RateLimitPermitPoll) => Promise<RateLimitPermitAnswer>,
 ): RpcRoute => createRpcRoute(PermitsService.takePermits, serve);
-
-export const askIsWorkerPrioritized = (
-  connections: InterBrokerConnections,
-  broker: BrokerId,
-  worker: IsPrioritizedRequest,
-): Promise<IsPrioritizedResponse> =>
-  connections.call(broker, PermitsService.isPrioritized, worker, DEADLINE_MS);
-
-export const workerPriorityRpcRoute = (
-  find: (worker: IsPrioritizedRequest) => boolean | undefined,
-): RpcRoute =>
-  createRpcRoute(PermitsService.isPrioritized, async (worker) => ({ prioritized: find(worker) }));

@@ -7,7 +7,6 @@ import type { TimerHandle } from '@relevo/base/ports';
 import { alignDelayToSecond } from '@relevo/base/sleep';
 import { truncateConsumerHealthReport } from '@relevo/domain/reader-report';
 import type { ReaderReport } from '@relevo/domain/reader-report';
-import type { WorkerPriorities } from './worker-priorities.ts';
 import { QueueMember } from './queue-member.ts';
 import type { QueueMemberSubscription } from './queue-member.ts';
 import type {
@@ -40,7 +39,6 @@ export interface WorkerJoinResponse {
 
 export class WorkerJoinStream implements QueueWorkerStreamListener<WorkerJoinRequest> {
   readonly #call: QueueWorkerCallContext<WorkerJoinResponse>;
-  readonly #priorities: WorkerPriorities;
   readonly #deps: QueueWorkerServiceDeps;
   #member: QueueMember | undefined;
   #timer: TimerHandle | undefined;
@@ -50,13 +48,8 @@ export class WorkerJoinStream implements QueueWorkerStreamListener<WorkerJoinReq
   #sentIndex: number | undefined;
   #isPatient = false;
 
-  constructor(
-    call: QueueWorkerCallContext<WorkerJoinResponse>,
-    priorities: WorkerPriorities,
-    deps: QueueWorkerServiceDeps,
-  ) {
+  constructor(call: QueueWorkerCallContext<WorkerJoinResponse>, deps: QueueWorkerServiceDeps) {
     this.#call = call;
-    this.#priorities = priorities;
     this.#deps = deps;
   }
 
@@ -73,8 +66,6 @@ export class WorkerJoinStream implements QueueWorkerStreamListener<WorkerJoinReq
     }
     this.#member = new QueueMember(this.#call, subscription, memberId, this.#deps);
     this.#isPatient = isPatient;
-    const { group, prioritized } = subscription;
-    this.#priorities.joined.set(this, { group, member: memberId, prioritized });
     this.#member.join().then((version) => this.#answer(version), this.#call.fail);
   }
 
@@ -90,7 +81,6 @@ export class WorkerJoinStream implements QueueWorkerStreamListener<WorkerJoinReq
     this.#sentIndex = undefined;
     this.#waitingIndex = undefined;
     this.#timer?.cancel();
-    this.#priorities.joined.delete(this);
     await this.#member?.leave();
   }
 

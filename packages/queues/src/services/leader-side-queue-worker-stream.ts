@@ -15,12 +15,12 @@ import type {
   LockedJobsDelivery,
   HeldJobsReclaimRequest,
   JobRangeAcknowledgement,
-  ReceivedQueueWorkerRequest,
+  WorkerToQueueLeaderRequest,
   NewPartitionLeadersNotice,
+  OpenWorkStreamMessage,
 } from '@relevo/client-core/work/leader-messages';
 import type { LiveTopic } from '@relevo/controller/image';
 import { GROUP_IDENTIFIER_LENGTH_MAX } from '@relevo/coordination/groups/heartbeat-checks';
-import { memberIdOfLockHolder } from '@relevo/coordination/shares/claimants';
 import type { AcknowledgeAction } from '@relevo/coordination/shares/share-types';
 import type { ShareMember } from '@relevo/node/peers/calls/queues';
 import type { Refusal } from '@relevo/replicas/partition-io';
@@ -31,7 +31,6 @@ import {
 } from '@relevo/services/core/request-limits';
 import type { JobLockReclaimOutcome } from '../shares/share-io.ts';
 import type { JobLockHolders } from './lock-holders.ts';
-import type { WorkerPriorities } from './worker-priorities.ts';
 import {
   JOB_MESSAGE_TARGET_BYTES,
   validateJobAction,
@@ -57,10 +56,9 @@ const PROBLEMS_MAX = 10;
 /** How long jobs wait for a resting worker to answer, before they go to others. */
 const WAKE_MS = 250;
 
-export class LeaderSideQueueWorkerStream implements QueueWorkerStreamListener<ReceivedQueueWorkerRequest> {
+export class LeaderSideQueueWorkerStream implements QueueWorkerStreamListener<WorkerToQueueLeaderRequest> {
   readonly #call: QueueWorkerCallContext<QueueLeaderToWorkerResponse>;
   readonly #holders: JobLockHolders;
-  readonly #priorities: WorkerPriorities;
   readonly #deps: QueueWorkerServiceDeps;
   #holder: ShareMember | undefined;
   #keyOrderGuarantee: KeyOrderedWorkerLease | undefined;
@@ -87,12 +85,10 @@ export class LeaderSideQueueWorkerStream implements QueueWorkerStreamListener<Re
   constructor(
     call: QueueWorkerCallContext<QueueLeaderToWorkerResponse>,
     holders: JobLockHolders,
-    priorities: WorkerPriorities,
     deps: QueueWorkerServiceDeps,
   ) {
     this.#call = call;
     this.#holders = holders;
-    this.#priorities = priorities;
     this.#deps = deps;
   }
 
@@ -100,8 +96,8 @@ export class LeaderSideQueueWorkerStream implements QueueWorkerStreamListener<Re
     return this.#holder?.group;
   }
 
-  onMessage(request: ReceivedQueueWorkerRequest): void {
-    const { open, clockMs, credits, acknowledgements, claims = [], stop, leave } = request;
+  onMessage(request: WorkerToQueueLeaderRequest): void {
+    const { open, clockMs, credits, acknowledgements, claims, stop, leave } = request;
     if (this.#state === 'ended') return;
     checkRequestEntryCount('acknowledgements', acknowledgements.length, REQUEST_ENTRIES_PER_TURN);
     checkRequestEntryCount('claims', claims.length, REQUEST_ENTRIES_PER_TURN);
@@ -117,7 +113,7 @@ export class LeaderSideQueueWorkerStream implements QueueWorkerStreamListener<Re
     const wasSilent = this.#hasMissedHeartbeats;
     this.#workerMs = Math.max(clockMs, this.#workerClockMs());
     this.#lastRequestMs = this.#deps.clock.monotonicMs();
-    this.#isWorkerIdle = request.rests === true;
+    this.#isWorkerIdle = request.rests;
     this.#waking?.end();
     const holder = this.#holderOf(open);
     for (const acknowledgement of acknowledgements) this.#acknowledge(holder, acknowledgement);
@@ -211,7 +207,7 @@ export class LeaderSideQueueWorkerStream implements QueueWorkerStreamListener<Re
     return ended;
   }
 
-  #holderOf(open: ReceivedQueueWorkerRequest['open']): ShareMember {
+  #holderOf(open: OpenWorkStreamMessage | undefined): ShareMember {
     if (open === undefined && this.#holder !== undefined) return this.#holder;
     if (open === undefined || this.#holder !== undefined) {
       throw new ApiError('INVALID_REQUEST', 'send `open` in the first message, and only there');
@@ -240,21 +236,12 @@ export class LeaderSideQueueWorkerStream implements QueueWorkerStreamListener<Re
     return holder;
   }
 
-  #feedOwner(
-    holder: ShareMember,
-    open: NonNullable<ReceivedQueueWorkerRequest['open']>,
-  ): JobFeedOwner {
+  #feedOwner(holder: ShareMember, open: OpenWorkStreamMessage): JobFeedOwner {
     return {
       caller: this.#call.caller,
       holder,
       receiveBytesMax: open.receiveBytesMax || CLIENT_MESSAGE_BYTES_DEFAULT,
-      isPrioritized:
-        open.prioritized === undefined && open.topics.length > 1
-          ? this.#priorities.lookUp({
-              group: open.group,
-              member: memberIdOfLockHolder(open.holder),
-            })
-          : () => open.prioritized === true,
+      isPrioritized: open.prioritized === true,
       wantsJobs: () => this.#state === 'working' && !this.#isBlocked && !this.#hasMissedHeartbeats,
       isOpen: () => this.#state !== 'ended' && !this.#hasMissedHeartbeats,
       wake: (lockMs) =>

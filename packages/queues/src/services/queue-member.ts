@@ -91,7 +91,7 @@ export class QueueMember {
       await this.#retrying(async () => (this.#leaving === undefined ? step() : undefined));
     }
     if (this.#leaving !== undefined) return undefined;
-    // SDKs up to 0.3 do not read the warnings in the answer, so the broker logs them too.
+    // A worker with a plain gRPC client may not read the warnings in the answer.
     for (const text of this.warnings) this.#deps.logger.warn(text, { group });
     this.#scheduleHeartbeat();
     return image().index;

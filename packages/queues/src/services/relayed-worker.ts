@@ -14,7 +14,7 @@ import type {
   JobAcknowledgementResult,
   DeliveredJobWireRecord,
   WorkerToQueueLeaderRequest,
-  ReceivedQueueLeaderResponse,
+  QueueLeaderToWorkerResponse,
 } from '@relevo/client-core/work/leader-messages';
 import { QueueWorkerSession } from '@relevo/client-core/work/work-session';
 import type {
@@ -97,7 +97,7 @@ interface RelayDeps extends QueueWorkerServiceDeps {
   readonly openAt: InterBrokerStreamOpener<
     Caller,
     WorkerToQueueLeaderRequest,
-    ReceivedQueueLeaderResponse
+    QueueLeaderToWorkerResponse
   >;
 }
 

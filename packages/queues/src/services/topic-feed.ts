@@ -37,7 +37,7 @@ export interface JobFeedOwner {
   /** The largest message that the worker can receive. */
   readonly receiveBytesMax: number;
   /** Whether the worker prefers the topics that come first in its list. */
-  isPrioritized(): boolean;
+  readonly isPrioritized: boolean;
   /** Whether the worker accepts new jobs now. Call `TopicJobFeed.review` when that changes. */
   wantsJobs(): boolean;
   /** Whether acquired jobs can still be sent to the worker. If not, they are given back. */
@@ -163,7 +163,7 @@ export class TopicJobFeed {
       maxRecords: Math.min(this.#credit, JOBS_AT_ONCE),
       maxBytes: JOB_MESSAGE_TARGET_BYTES,
       isStrict: true,
-      rank: this.#owner.isPrioritized() ? this.#index : 0,
+      rank: this.#owner.isPrioritized ? this.#index : 0,
       maxWaitMs: this.#isDrained ? WAIT_MS : 0,
     };
     const outcome = await new Promise<ShareAcquireOutcome>((resolve) => {

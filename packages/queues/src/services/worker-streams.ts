@@ -3,11 +3,11 @@
  * broker stops.
  */
 import { ApiError } from '@relevo/base/errors';
-import type { RpcStreamSender, RpcRoute, StreamEvents } from '@relevo/base/ports';
+import type { RpcStreamSender, StreamEvents } from '@relevo/base/ports';
 import { rpcErrorOf } from '@relevo/base/rpc-error';
 import type {
   QueueLeaderToWorkerResponse,
-  ReceivedQueueWorkerRequest,
+  WorkerToQueueLeaderRequest,
 } from '@relevo/client-core/work/leader-messages';
 import type { NodeComponent } from '@relevo/node/component';
 import { withEncodedSends } from '@relevo/node/peers/mapped-stream';
@@ -16,8 +16,6 @@ import type { Caller } from '@relevo/services/core/caller';
 import { JobLockHolders } from './lock-holders.ts';
 import { WorkerJoinStream } from './join-stream.ts';
 import type { WorkerJoinRequest, WorkerJoinResponse } from './join-stream.ts';
-import { WorkerPriorities } from './worker-priorities.ts';
-import type { WorkerPrioritiesDeps } from './worker-priorities.ts';
 import { LeaderSideQueueWorkerStream } from './leader-side-queue-worker-stream.ts';
 import { authorizeWorker } from './queue-stream.ts';
 import type {
@@ -31,21 +29,15 @@ export class WorkerStreams implements NodeComponent {
   readonly name = 'the workers of queues';
   readonly #deps: QueueWorkerServiceDeps;
   readonly #holders: JobLockHolders;
-  readonly #priorities: WorkerPriorities;
   /**
    * The handlers of the open streams, each with the function that ends its stream with an error.
    */
   readonly #open = new Map<QueueWorkerStreamListener<never>, (error: unknown) => void>();
 
   /** `graceMs`: how long a worker keeps its jobs after its stream has broken. */
-  constructor(graceMs: number, deps: WorkerPrioritiesDeps) {
+  constructor(graceMs: number, deps: QueueWorkerServiceDeps) {
     this.#deps = deps;
     this.#holders = new JobLockHolders(graceMs, deps);
-    this.#priorities = new WorkerPriorities(deps);
-  }
-
-  routes(): RpcRoute[] {
-    return this.#priorities.routes();
   }
 
   /**
@@ -56,22 +48,18 @@ export class WorkerStreams implements NodeComponent {
     caller: Caller,
     stream: RpcStreamSender<WorkerJoinResponse>,
   ): StreamEvents<WorkerJoinRequest> {
-    return this.serve(
-      caller,
-      stream,
-      (call) => new WorkerJoinStream(call, this.#priorities, this.#deps),
-    );
+    return this.serve(caller, stream, (call) => new WorkerJoinStream(call, this.#deps));
   }
 
   /** Serves a stream on which a worker gets the jobs of the partitions that this broker leads. */
   workAtLeader(
     caller: Caller,
     stream: RpcStreamSender<QueueLeaderToWorkerResponse>,
-  ): StreamEvents<ReceivedQueueWorkerRequest> {
+  ): StreamEvents<WorkerToQueueLeaderRequest> {
     return this.serve(
       caller,
       stream,
-      (call) => new LeaderSideQueueWorkerStream(call, this.#holders, this.#priorities, this.#deps),
+      (call) => new LeaderSideQueueWorkerStream(call, this.#holders, this.#deps),
     );
   }
 

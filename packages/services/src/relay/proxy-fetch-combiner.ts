@@ -27,10 +27,7 @@ import type { ReadIsolation } from '@relevo/replicas/partition-io';
 const LONG_WAIT_MS = 2000;
 /** Long-poll time of a fetch that is sent while another fetch to the same leader is in flight. */
 export const OVERLAPPING_FETCH_WAIT_MS = 50;
-/**
- * Limit for concurrent fetches to one leader, by isolation level. The two limits add up to 16, the
- * most that a leader accepts below `metadata.version` 7.
- */
+/** Limit for concurrent fetches to one leader, by isolation level. */
 const REQUESTS_MAX: Readonly<Record<ReadIsolation, number>> = { stable: 12, committed: 4 };
 /** Limit for the partitions in one fetch request. */
 const WANTS_PER_REQUEST_MAX = 1_000;

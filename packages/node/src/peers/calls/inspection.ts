@@ -1,7 +1,7 @@
 /** The calls with which a broker collects data for the web console from the other brokers. */
 import type { BrokerId } from '@relevo/base/ids';
 import type { CommittedOffset } from '@relevo/coordination/groups/group-calls';
-import type { ReportedLag, TotalLag } from '@relevo/domain/group-lag';
+import type { TotalLag } from '@relevo/domain/group-lag';
 import type { DescribedBrokerSetting } from '../../config/setting-descriptions.ts';
 import { COMMITTED_OFFSET_SCHEMA } from './groups.ts';
 import {
@@ -64,14 +64,8 @@ export interface LagPoint {
   readonly lagMs: number;
 }
 
-type PartitionCount = `${'blocked' | 'uncommitted' | 'unavailable'}Partitions`;
-
-/**
- * The lag of one group, for the console. Brokers of version 0.1.0 do not send the counts of
- * blocked, uncommitted and unavailable partitions.
- */
-export interface GroupLag
-  extends Omit<TotalLag, PartitionCount>, Pick<ReportedLag, PartitionCount> {
+/** The lag of one group, for the console. */
+export interface GroupLag extends TotalLag {
   readonly group: string;
   readonly topics: readonly string[];
   readonly lagPerSecond: number | undefined;
@@ -97,24 +91,24 @@ export interface SkewedMachineClock {
   readonly advice: string;
 }
 
-/** A broker's disk usage, and what troubles it. Older brokers do not send the optional fields. */
+/** A broker's disk usage, and what troubles it.  */
 export interface BrokerDiskUsageAndProblems {
   readonly usedBytes: number;
   readonly freeBytes: number;
-  readonly overloads?: readonly BrokerOverload[] | undefined;
-  readonly wrongClocks?: readonly SkewedMachineClock[] | undefined;
+  readonly overloads: readonly BrokerOverload[];
+  readonly wrongClocks: readonly SkewedMachineClock[];
 }
 
 export type CommittedOffsetWithGroup = CommittedOffset & { readonly group: string };
 
 /**
  * The offsets and sizes of a topic's logs, by partition. Tuples keep the message short, because a
- * broker may have thousands of logs. Older brokers do not send `isContiguous`.
+ * broker may have thousands of logs.
  */
 export type TopicLogOffsetsAndSizes = readonly [
   topic: string,
   logs: Readonly<
-    Record<number, readonly [start: number, end: number, bytes: number, isContiguous?: boolean]>
+    Record<number, readonly [start: number, end: number, bytes: number, isContiguous: boolean]>
   >,
 ];
 
@@ -169,7 +163,7 @@ export const LOG_SIZES_OVERVIEW_CALL: BrokerCallDefinition<
 > = {
   name: 'overview.logs',
   request: array(string),
-  response: array(object([string, record(object([number, number, number, optional(boolean)]))])),
+  response: array(object([string, record(object([number, number, number, boolean]))])),
 };
 
 export const DISK_USAGE_OVERVIEW_CALL: BrokerCallDefinition<undefined, BrokerDiskUsageAndProblems> =
@@ -179,9 +173,9 @@ export const DISK_USAGE_OVERVIEW_CALL: BrokerCallDefinition<undefined, BrokerDis
     response: object({
       usedBytes: number,
       freeBytes: number,
-      overloads: optional(array(object({ resource: string, problem: string, advice: string }))),
-      wrongClocks: optional(
-        array(object({ nodeId: number, offsetMs: number, problem: string, advice: string })),
+      overloads: array(object({ resource: string, problem: string, advice: string })),
+      wrongClocks: array(
+        object({ nodeId: number, offsetMs: number, problem: string, advice: string }),
       ),
     }),
   };
@@ -208,9 +202,9 @@ export const GROUP_LAG_OVERVIEW_CALL: BrokerCallDefinition<
       history: array(object({ ...lag, timeMs: number })),
       stalls: number,
       cause: optional(string),
-      blockedPartitions: optional(number),
-      uncommittedPartitions: optional(number),
-      unavailablePartitions: optional(number),
+      blockedPartitions: number,
+      uncommittedPartitions: number,
+      unavailablePartitions: number,
     }),
   ),
 };

@@ -1,7 +1,7 @@
 /** Calls to the partition leaders that hand out jobs, which are the records of share groups. */
 import type {
-  ReceivedQueueWorkerRequest,
-  ReceivedQueueLeaderResponse,
+  WorkerToQueueLeaderRequest,
+  QueueLeaderToWorkerResponse,
 } from '@relevo/client-core/work/leader-messages';
 import type { SharePartitionId } from '@relevo/coordination/shares/share-calls';
 import type {
@@ -77,9 +77,9 @@ export interface AcquiredRecords {
    * which the client must skip. The broker may cut a batch down to the acquired records.
    */
   readonly batches: Uint8Array;
-  /** The size of `batches` without compression. Older brokers do not send it. */
+  /** The size of `batches` without compression. */
   readonly plainBytes?: number;
-  /** The leader epoch of the locks. Older brokers do not send it. */
+  /** The leader epoch of the locks. */
   readonly leaderEpoch?: number;
   /**
    * The acquired offset ranges, in order; never empty. They cover only deliverable records in
@@ -135,7 +135,7 @@ export interface SharePartitionInspection {
 
 /**
  * A forwarded request with the identity of its client, whom the forwarding broker has already
- * authorized. Brokers below `metadata.version` 7 do not send `caller`.
+ * authorized.
  */
 export type WithCaller<Request> = Request & { readonly caller: Caller | undefined };
 
@@ -151,9 +151,9 @@ export interface SharePartitionDescription extends PartitionAddress {
   readonly held: number;
   /** The number of records that are scheduled for later delivery, among those that the leader has read so far. */
   readonly delayed: number;
-  /** The first offset that has a record. Older leaders do not send it. */
+  /** The first offset that has a record. Leaders of 0.5 do not send it. */
   readonly logStartOffset?: number | undefined;
-  /** The job that holds up the partition, with its key. Older leaders name none. */
+  /** The job that holds up the partition, with its key. */
   readonly stall?:
     | (SharePartitionBlockingJob & { readonly key: Uint8Array | undefined })
     | undefined;
@@ -298,7 +298,7 @@ const open = object({
   metadataIndex: number,
   receiveBytesMax: number,
   prioritized: optional(boolean),
-  canClaim: optional(boolean),
+  canClaim: boolean,
 });
 const action = union(
   object({ case: oneOf('accept'), value: object({ result: optional(bytes) }) }),
@@ -332,8 +332,8 @@ const lockedJobs = object({
 
 export const QUEUE_WORKER_STREAM: BrokerStreamDefinition<
   Caller,
-  ReceivedQueueWorkerRequest,
-  ReceivedQueueLeaderResponse
+  WorkerToQueueLeaderRequest,
+  QueueLeaderToWorkerResponse
 > = {
   name: 'queues.work',
   head: CALLER_SCHEMA,
@@ -344,8 +344,8 @@ export const QUEUE_WORKER_STREAM: BrokerStreamDefinition<
     acknowledgements: array(object({ id: number, action, ...PARTITION_ADDRESS_SCHEMA, ...range })),
     stop: boolean,
     leave: boolean,
-    claims: optional(array(claim)),
-    rests: optional(boolean),
+    claims: array(claim),
+    rests: boolean,
   }),
   response: object({
     clockMs: number,
@@ -357,14 +357,14 @@ export const QUEUE_WORKER_STREAM: BrokerStreamDefinition<
     outcomes: array(object(outcome)),
     stopped: boolean,
     warning: string,
-    takesClaims: optional(boolean),
-    isUnordered: optional(boolean),
-    claims: optional(array(object({ ...outcome, refused: array(object(outcome)) }))),
-    cancelled: optional(array(object({ ...PARTITION_ADDRESS_SCHEMA, offset: number }))),
-    problems: optional(array(object(READER_PROBLEM_SCHEMA))),
-    leaders: optional(array(object({ topicId: string, partitions: array(newLeader) }))),
-    lost: optional(array(object({ ...PARTITION_ADDRESS_SCHEMA, offset: number }))),
-    allowsRest: optional(boolean),
+    takesClaims: boolean,
+    isUnordered: boolean,
+    claims: array(object({ ...outcome, refused: array(object(outcome)) })),
+    cancelled: array(object({ ...PARTITION_ADDRESS_SCHEMA, offset: number })),
+    problems: array(object(READER_PROBLEM_SCHEMA)),
+    leaders: array(object({ topicId: string, partitions: array(newLeader) })),
+    lost: array(object({ ...PARTITION_ADDRESS_SCHEMA, offset: number })),
+    allowsRest: boolean,
     deletedJobs: optional(number),
   }),
 };

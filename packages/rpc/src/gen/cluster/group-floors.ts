@@ -330,7 +330,9 @@ function readPartitionFloor(decoder: Decoder, end: number): PartitionFloor {
 
 /** The fields are set only in the answer to a request without topics. */
 export interface ReportFloorsResponse {
-  /** False from older brokers, which need reports about all partitions that they lead. */
+  /**
+   * Always true. Without it, a broker of 0.5 reports about all partitions that the receiver leads.
+   */
   readonly listsWanted: boolean;
   /**
    * The partitions that the receiver needs reports about: those that it leads and that are not quiet.

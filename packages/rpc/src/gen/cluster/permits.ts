@@ -213,117 +213,9 @@ function readTakePermitsResponse(decoder: Decoder, end: number): TakePermitsResp
   return { count, id, waitMs };
 }
 
-export interface IsPrioritizedRequest {
-  readonly group: string;
-  readonly member: string;
-}
-
-/** Creates a IsPrioritizedRequest. Missing fields get proto3's default. */
-export const isPrioritizedRequest = (
-  init: Partial<IsPrioritizedRequest> = {},
-): IsPrioritizedRequest => ({
-  group: init.group ?? '',
-  member: init.member ?? '',
-});
-
-export const IsPrioritizedRequestCodec: MessageCodec<IsPrioritizedRequest> = messageCodec(
-  sizeIsPrioritizedRequest,
-  writeIsPrioritizedRequest,
-  readIsPrioritizedRequest,
-);
-
-function sizeIsPrioritizedRequest(message: IsPrioritizedRequest, encoder: Encoder): number {
-  let size = 0;
-  if (message.group !== '') size += 1 + encoder.stringSize(message.group);
-  if (message.member !== '') size += 1 + encoder.stringSize(message.member);
-  return size;
-}
-
-function writeIsPrioritizedRequest(message: IsPrioritizedRequest, encoder: Encoder): void {
-  if (message.group !== '') {
-    encoder.byte(10);
-    encoder.string(message.group);
-  }
-  if (message.member !== '') {
-    encoder.byte(18);
-    encoder.string(message.member);
-  }
-}
-
-function readIsPrioritizedRequest(decoder: Decoder, end: number): IsPrioritizedRequest {
-  let group: string = '';
-  let member: string = '';
-  while (decoder.at < end) {
-    const tag = decoder.uint32();
-    switch (tag) {
-      case 10:
-        group = decoder.string();
-        break;
-      case 18:
-        member = decoder.string();
-        break;
-      default:
-        decoder.skip(tag);
-    }
-  }
-  decoder.close(end);
-  return { group, member };
-}
-
-export interface IsPrioritizedResponse {
-  /** Absent if the worker has not joined through this broker. */
-  readonly prioritized: boolean | undefined;
-}
-
-/** Creates a IsPrioritizedResponse. Missing fields get proto3's default. */
-export const isPrioritizedResponse = (
-  init: Partial<IsPrioritizedResponse> = {},
-): IsPrioritizedResponse => ({
-  prioritized: init.prioritized,
-});
-
-export const IsPrioritizedResponseCodec: MessageCodec<IsPrioritizedResponse> = messageCodec(
-  sizeIsPrioritizedResponse,
-  writeIsPrioritizedResponse,
-  readIsPrioritizedResponse,
-);
-
-function sizeIsPrioritizedResponse(message: IsPrioritizedResponse, _encoder: Encoder): number {
-  let size = 0;
-  if (message.prioritized !== undefined) size += 1 + 1;
-  return size;
-}
-
-function writeIsPrioritizedResponse(message: IsPrioritizedResponse, encoder: Encoder): void {
-  if (message.prioritized !== undefined) {
-    encoder.byte(8);
-    encoder.bool(message.prioritized);
-  }
-}
-
-function readIsPrioritizedResponse(decoder: Decoder, end: number): IsPrioritizedResponse {
-  let prioritized: boolean | undefined = undefined;
-  while (decoder.at < end) {
-    const tag = decoder.uint32();
-    switch (tag) {
-      case 8:
-        prioritized = decoder.bool();
-        break;
-      default:
-        decoder.skip(tag);
-    }
-  }
-  decoder.close(end);
-  return { prioritized };
-}
-
 export interface PermitsService {
   /** Does not wait for permits to accrue. */
   readonly takePermits: Method<TakePermitsRequest, TakePermitsResponse, 'unary'>;
-  /**
-   * Whether a worker's topics are priorities. Only the broker that has the worker's `Join` stream knows.
-   */
-  readonly isPrioritized: Method<IsPrioritizedRequest, IsPrioritizedResponse, 'unary'>;
 }
 export const PermitsService: PermitsService = {
   takePermits: {
@@ -332,12 +224,5 @@ export const PermitsService: PermitsService = {
     audience: 'cluster',
     request: TakePermitsRequestCodec,
     response: TakePermitsResponseCodec,
-  },
-  isPrioritized: {
-    path: '/relevo.cluster.v1.Permits/IsPrioritized',
-    kind: 'unary',
-    audience: 'cluster',
-    request: IsPrioritizedRequestCodec,
-    response: IsPrioritizedResponseCodec,
   },
 };
