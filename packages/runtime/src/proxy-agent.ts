@@ -1,6 +1,7 @@
 /**
  * TLS connections that follow HTTPS_PROXY and NO_PROXY. These variables are often set for other
- * programs, so a host that the proxy cannot reach is tried directly.
+ * programs, so a host that the proxy cannot reach is tried directly: otherwise backups would stop.
+ * The `proxyEnv` of Node.js cannot do that, knows no subnets in NO_PROXY, and does not exempt loopback.
  */
 import { once } from 'node:events';
 import http from 'node:http';

@@ -372,13 +372,11 @@ function offsetsByGroup(
   if (chosen !== undefined && named.size > 1) {
     throw usageError(`--group ${chosen}: the file has the offsets of ${named.size} groups`);
   }
-  const found = new Map<string, GroupOffset[]>();
-  for (const offset of offsets) {
+  return Map.groupBy(offsets, (offset) => {
     const group = chosen ?? offset.group;
     if (group === undefined) throw usageError('the file does not name the group: add --group');
-    found.getOrInsert(group, []).push(offset);
-  }
-  return found;
+    return group;
+  });
 }
 
 async function removeMember(

@@ -1,11 +1,6 @@
 /** Shows groups as text, for `group describe` and `group lag`. */
 import { escapeControlCharacters } from '@relevo/base/printable';
-import type {
-  DescribedGroup,
-  DescribedGroupPartition,
-  DescribedMember,
-  Rebalance,
-} from '@relevo/client';
+import type { DescribedGroup, DescribedMember, Rebalance } from '@relevo/client';
 import { skipGapsCommand } from '@relevo/domain/group-stops';
 import {
   blockingTransactions,
@@ -153,11 +148,8 @@ export function stalledMemberLines(
   nowMs: number,
   style: TerminalStyle,
 ): string[] {
-  const stalled = new Map<string, DescribedGroupPartition[]>();
-  for (const at of group.partitions) {
-    if (at.stall === undefined) continue;
-    stalled.getOrInsert(at.memberId ?? '', []).push(at);
-  }
+  const stalls = group.partitions.filter(({ stall }) => stall !== undefined);
+  const stalled = Map.groupBy(stalls, ({ memberId }) => memberId ?? '');
   const names = memberNames(group);
   return [...stalled].map(([memberId, partitions]) => {
     const who = names.get(memberId) ?? shortId(memberId);

@@ -83,10 +83,7 @@ export class ClientHealthEvaluator {
   }
 
   #writerHealth(): PartHealth[] {
-    const byTopic = new Map<string, HealthProblem[]>();
-    for (const wait of this.#deps.producers.waits()) {
-      byTopic.getOrInsert(wait.topic, []).push(wait);
-    }
+    const byTopic = Map.groupBy(this.#deps.producers.waits(), ({ topic }) => topic);
     return [...byTopic].map(([topic, problems]) =>
       reportedHealthOf(`the writers of topic "${topic}"`, { state: 'working', problems }),
     );

@@ -122,12 +122,7 @@ export function* balanceDiskUsage(
 function byTopic(
   replicas: readonly BalancerReplica[],
 ): Map<LiveOrSoftDeletedTopic, BalancerReplica[]> {
-  const groups = new Map<LiveOrSoftDeletedTopic, BalancerReplica[]>();
-  for (const replica of replicas) {
-    const { topic } = replica.partition;
-    if (groups.get(topic)?.push(replica) === undefined) groups.set(topic, [replica]);
-  }
-  return groups;
+  return Map.groupBy(replicas, ({ partition }) => partition.topic);
 }
 
 interface Measure {

@@ -86,10 +86,7 @@ async function elect(
 }
 
 function byTopic(results: readonly ElectionOutcome[]): readonly ReplicaElectionResult[] {
-  const topics = new Map<string, ElectionOutcome[]>();
-  for (const outcome of results) {
-    topics.getOrInsert(outcome.topic, []).push(outcome);
-  }
+  const topics = Map.groupBy(results, ({ topic }) => topic);
   return [...topics].map(([topic, outcomes]) =>
     replicaElectionResult({ topic, partitionResult: outcomes.map(resultOf) }),
   );

@@ -28,11 +28,7 @@ export function splitTopicsByBroker<Topic, Partition>(
 ): ReadonlyMap<BrokerId, readonly Topic[]> {
   const found = new Map<BrokerId, Topic[]>();
   for (const topic of topics) {
-    const byBroker = new Map<BrokerId, Partition[]>();
-    for (const partition of partitionsOf(topic)) {
-      const broker = brokerOf(topic, partition);
-      byBroker.getOrInsert(broker, []).push(partition);
-    }
+    const byBroker = Map.groupBy(partitionsOf(topic), (partition) => brokerOf(topic, partition));
     for (const [broker, partitions] of byBroker) {
       const part = withOnly(topic, partitions);
       found.getOrInsert(broker, []).push(part);

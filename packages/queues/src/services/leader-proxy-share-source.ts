@@ -181,12 +181,7 @@ export class LeaderProxyShareSource implements ShareRecordSource {
    * one does not starve the others.
    */
   #leadersOf({ partitions }: ShareAcquireRequest): Led[] {
-    const byLeader = new Map<BrokerId, PartitionAddress[]>();
-    for (const at of partitions.flat()) {
-      const leader = this.#leaderOf(at);
-      byLeader.getOrInsert(leader, []).push(at);
-    }
-    const all = [...byLeader];
+    const all = [...Map.groupBy(partitions.flat(), (at) => this.#leaderOf(at))];
     const first = Math.floor(this.#deps.random.float() * all.length);
     return [...all.slice(first), ...all.slice(0, first)];
   }

@@ -233,11 +233,8 @@ export class ClientHistory {
   }
 
   #checkEpochs(found: Found): void {
-    const partitions = new Map<number, SentRecord[]>();
-    for (const sent of this.#sent.values()) {
-      if (sent.offset < 0) continue;
-      partitions.getOrInsert(sent.partition, []).push(sent);
-    }
+    const written = this.#sent.values().filter(({ offset }) => offset >= 0);
+    const partitions = Map.groupBy(written, ({ partition }) => partition);
     for (const list of partitions.values()) {
       list.sort((a, b) => a.offset - b.offset);
       let latest: SentRecord | undefined;

@@ -116,11 +116,7 @@ async function forge(caller: RawProducer, topicId: string): Promise<void> {
 }
 
 function checkReceipts(written: readonly Written[], found: readonly ConsumedRecord[]): void {
-  const places = new Map<string, ConsumedRecord[]>();
-  for (const record of found) {
-    const value = utf8Decode(record.value ?? new Uint8Array(0));
-    places.set(value, [...(places.get(value) ?? []), record]);
-  }
+  const places = Map.groupBy(found, ({ value }) => utf8Decode(value ?? new Uint8Array(0)));
   for (const { partition, values, receipts } of written) {
     values.forEach((value, at) => {
       const [record, second] = places.get(value) ?? [];

@@ -52,7 +52,7 @@ export class SpoolFile {
       if (spooled === undefined)
         this.folders.set(folder, (spooled = { first: offset, last: offset, extents: [] }));
       spooled.last = offset;
-      if (added.get(spooled)?.push(line) === undefined) added.set(spooled, [line]);
+      added.getOrInsert(spooled, []).push(line);
     }
     for (const [{ extents }, lines] of added) {
       const bytes = withLineEnds(lines);
