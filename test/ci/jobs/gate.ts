@@ -17,7 +17,7 @@ export const GATE: readonly Job[] = [
   }),
   job('format', [10, 'spare'], 'npm run check -- format', { covers: ALL }),
   // These three leave cores idle, so they come first, while the spare jobs can use them.
-  tests('stored-data', [295, 0.9], 'operations test/cluster/upgrades/', {
+  tests('stored-data', [295, 0.7], 'operations test/cluster/upgrades/', {
     covers: [...BROKERS, ...RECORDINGS],
     guardsData: true,
   }),
@@ -31,8 +31,16 @@ export const GATE: readonly Job[] = [
     covers: WITH_CONSOLE,
   }),
   tests('integration', [295, 2], 'integration', { covers: ALL }),
-  tests('simulations', [200, 2], 'simulations', { covers: RECORDINGS }),
+  tests(
+    'simulations',
+    [85, 2],
+    [
+      'simulations packages/{client/,controller,coordination,log,node,raft,replicas,replication,streams}',
+      'packages/simulation/test/{replication,membership,clients,queues,work,transactions,operations}',
+      'packages/simulation/test/{schemas,security,checkers,tools,world}',
+    ],
+    { covers: RECORDINGS },
+  ),
   simulate('drills', [40, 'spare'], '--scenario drills --seeds 50'),
   simulate('swarm', [60, 'spare'], '--scenario swarm --seeds 10'),
-  simulate('some-mutations', [28, 'spare'], '--mutations --every 20'),
 ];

@@ -7,6 +7,7 @@ import { seededTests } from '../seeded-tests.ts';
 import {
   ALL,
   CLIENTS,
+  RECORDINGS,
   TARBALLS,
   TRANSACTIONS,
   WITH_CONSOLE,
@@ -58,6 +59,16 @@ const NEW_SEEDS = [
     covers: [],
     guardsData: true,
   }),
+];
+
+const FIXED_SEEDS = [
+  tests(
+    'more-simulations',
+    [115, 2],
+    'simulations packages/simulation/test/{archive,host,mirrors,mqtt,operators-year,topics}',
+    { covers: RECORDINGS },
+  ),
+  simulate('some-mutations', [28, 'spare'], '--mutations --every 20'),
 ];
 
 const CHAOS = [
@@ -168,6 +179,7 @@ const CHANGED_MUTATIONS = simulate(
 );
 
 export const HOUR: readonly Job[] = [
+  ...FIXED_SEEDS,
   ...NEW_SEEDS,
   ...CHAOS,
   ...REAL_CLUSTERS,
