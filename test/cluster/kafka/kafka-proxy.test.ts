@@ -144,7 +144,7 @@ async function versionsAt(at: string, expected = {}) {
 
 test('are not sent back to their bootstrap, whichever broker they reach', async () => {
   const { clusterId } = await relevo.admin.describeCluster();
-  for (const { kafkaAddress } of cluster.brokers) {
+  for (const kafkaAddress of cluster.kafkaBootstrap) {
     expect(await versionsAt(kafkaAddress, { clusterId, nodeId: 1 })).toEqual([6, 3]);
     expect(await versionsAt(kafkaAddress, { clusterId, nodeId: 2 })).toBe(129);
   }
@@ -154,7 +154,7 @@ test('are offered only what a broker of 0.5 can be asked, until the level has ri
   const settings = { 'kafka.proxy': address, 'metadata.version.max': 22 };
   const held = await startCluster({ brokers: 1, settings });
   onTestFinished(() => held.stop());
-  expect(await versionsAt(held.brokers[0].kafkaAddress)).toEqual([5, 2]);
+  expect(await versionsAt(held.kafkaBootstrap[0])).toEqual([5, 2]);
 });
 
 test('write and read all partitions, each record once, although leaders die', async () => {

@@ -182,7 +182,6 @@ export const DIFFERENCES: readonly Difference[] = [
   ]),
   ...rows(
     'Descriptions',
-    [/^DescribeQuorum /, equalWithout(/replicaDirectoryId=\S+/)],
     [/^CreateTopics .*validateOnly/, equalWithout(/topicId=\S+/)],
     [/^ShareGroupDescribe /, equalWithout(/assignorName=\w+/)],
     [/^DescribeShareGroupOffsets /, equalWithout(/leaderEpoch=-?\d/)],
