@@ -6,7 +6,7 @@ import { randomBytes, randomUUID } from 'node:crypto';
 import { join } from 'node:path';
 import { pathToFileURL } from 'node:url';
 
-const { root, bootstrap, topic, load, options, callers, records, warmUp } = JSON.parse(
+const { root, bootstrap, topic, load, options, compression, callers, records, warmUp } = JSON.parse(
   process.argv[2],
 );
 const { Relevo } = await import(pathToFileURL(join(root, 'packages/client/dist/index.js')).href);
@@ -29,7 +29,7 @@ function stopwatch() {
 
 const LOADS = {
   async send(count) {
-    const producer = relevo.producer(options);
+    const producer = relevo.producer({ compression, ...options });
     await producer.send(keys.map((key) => ({ topic, key, value })));
     const stop = stopwatch();
     let sent = 0;
@@ -42,9 +42,7 @@ const LOADS = {
 
   async enqueue(count) {
     let failure;
-    const producer = relevo.producer({
-      ...options,
-      onDelivery: ({ error }) => (failure ??= error),
+    const producer = relevo.producer({ compression, ...options, onDelivery: ({ error }) => (failure ??= error),
     });
     const stop = stopwatch();
     for (let sent = 0; sent < count; sent++)

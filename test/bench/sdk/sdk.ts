@@ -1,5 +1,6 @@
 /**
- * `npm run bench -- sdk [--before DIR] [--only produce,consume] [--rounds N] [--json FILE] [--strict] [--quick]`
+ * `npm run bench -- sdk [--before DIR] [--only produce,consume] [--compression CODEC] [--rounds N]
+ * [--json FILE] [--strict] [--quick]`
  *
  * The SDK with its defaults: keyed records of 1 KiB, six partitions, three brokers. Callers that await each send, and one that
  * enqueues in bulk, are compared with `lingerMs: 0`. A new group reads record by record, in a loop or with a handler.
@@ -23,6 +24,7 @@ const { values } = parseArgs({
     quick: { type: 'boolean', default: false },
     before: { type: 'string' },
     only: { type: 'string' },
+    compression: { type: 'string' },
     rounds: { type: 'string' },
     json: { type: 'string' },
     strict: { type: 'boolean', default: false },
@@ -60,7 +62,7 @@ async function measure({ bootstrap, brokers }: TestCluster, load: Load): Promise
   const startMs = cpuMs();
   const figures = await measured([
     join(import.meta.dirname, 'load.mjs'),
-    JSON.stringify({ root: ROOT, bootstrap, ...load }),
+    JSON.stringify({ root: ROOT, bootstrap, compression: values.compression, ...load }),
   ]);
   return {
     ...figures,
