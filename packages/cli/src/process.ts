@@ -1,6 +1,7 @@
 /** Runs `runProgram` with the streams, signals and exit code of this process. */
 import { Writable } from 'node:stream';
 import { fileURLToPath } from 'node:url';
+import { collectBuffersEarly } from '@relevo/runtime/buffer-collection';
 import { isDetachedFromTerminal, preserveExitCodeAfterHangup } from '@relevo/runtime/hangup';
 import { logOutput } from '@relevo/runtime/log-output';
 import { closeNewFilesToOthers } from '@relevo/runtime/private-files';
@@ -54,6 +55,7 @@ function asLog({ fd, isTTY, columns }: NodeJS.WriteStream & { fd: number }): Pro
 /** Runs the command line of this process and exits. */
 export async function main(): Promise<void> {
   preserveExitCodeAfterHangup();
+  collectBuffersEarly();
   await runProgram(process.argv.slice(2), host);
   process.exit(host.exitCode);
 }

@@ -3,6 +3,7 @@
  * each message and pauses the stream while the message passes through several promises.
  */
 import { GRPC_FRAME_HEADER_BYTES } from './grpc-frame.ts';
+import { noteReceived } from './received-bytes.ts';
 
 const NONE: readonly Buffer[] = [];
 
@@ -33,6 +34,7 @@ export class GrpcMessageReader {
    * all later ones are returned instead, for grpc-js to decode. Throws if a message is too large.
    */
   write(data: Buffer): readonly Buffer[] {
+    noteReceived(data.length);
     let bytes = data;
     if (this.#piecesBytes > 0) {
       this.#pieces.push(data);

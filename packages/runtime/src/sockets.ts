@@ -17,6 +17,7 @@ import { parseHostPortOrThrow } from './grpc-dialer.ts';
 import { listenFailureError } from './listen-error.ts';
 import type { SharedPortRegistry } from './shared-port-registry.ts';
 import { addressText, normalizeIpAddress, readProxyHeader } from './proxy-header.ts';
+import { noteReceived } from './received-bytes.ts';
 import type { ProxiedAddresses } from './proxy-header.ts';
 import { SharedPort } from './shared-port.ts';
 import type { AcceptedSocketHandler } from './shared-port.ts';
@@ -241,6 +242,7 @@ class Connection implements Socket {
     else if (opening !== 'none') this.#setProxiedAddresses(opening);
     const events = handler(this);
     const arrived = (bytes: Buffer): void => {
+      noteReceived(bytes.length);
       const rest = this.#first === undefined ? bytes : this.#withoutHeader(this.#first, bytes);
       if (rest.length > 0) events.onBytes(rest);
     };
