@@ -28,6 +28,7 @@ import { createTls } from './peers/tls.ts';
 import { Stage, type Plan } from './peers/stage.ts';
 import { FEW_PARTITIONS, STEADY_ROWS } from './peers/steady-rows.ts';
 import { STORED_ROWS } from './peers/stored-rows.ts';
+import { SUSTAINED_ROWS } from './peers/sustained-rows.ts';
 
 const HEADLINE_ROWS = { ...JAVA_ROWS, ...NODE_ROWS, ...LIBRDKAFKA_ROWS };
 /** The rows of a plan share their clusters. */
@@ -37,12 +38,13 @@ const PLANS = [
   ONE_BROKER_ROWS,
   LIMIT_ROWS,
   STEADY_ROWS,
+  SUSTAINED_ROWS,
   ...(options.before === undefined ? [] : [TRANSACTION_ROWS, BEFORE_ROWS]),
   // It needs much time and disk space, so it must be asked for.
   ...(options.only === undefined ? [] : [STORED_ROWS]),
 ];
-const NEED_KAFKA = [HEADLINE_ROWS, KAFKA_ROWS, ONE_BROKER_ROWS, TRANSACTION_ROWS];
-const USE_BEFORE = [HEADLINE_ROWS, STEADY_ROWS, TRANSACTION_ROWS, BEFORE_ROWS];
+const NEED_KAFKA = [HEADLINE_ROWS, KAFKA_ROWS, ONE_BROKER_ROWS, SUSTAINED_ROWS, TRANSACTION_ROWS];
+const USE_BEFORE = [HEADLINE_ROWS, STEADY_ROWS, SUSTAINED_ROWS, TRANSACTION_ROWS, BEFORE_ROWS];
 
 const known = Object.fromEntries(PLANS.flatMap((plan) => Object.entries(plan)));
 const asked = new Set(chosen('row', options.only, known).map(([name]) => name));

@@ -19,7 +19,7 @@ const HEADLINE = [
 /** What `--quick` starts with: at least one row of each plan, and no broker of Kafka. */
 const QUICK = [
   ...['--warm-tools', '--systems', 'sdk,java', '--only'],
-  'java-end-to-end,java-followed,node-consume,librdkafka,produce-1k-rf3,commits,one-broker,limit,steady-3',
+  'java-end-to-end,java-followed,node-consume,librdkafka,produce-1k-rf3,commits,one-broker,limit,steady-3,sustained',
 ];
 
 /** What `--tls` starts with. */

@@ -19,9 +19,10 @@ export interface SteadyOrder {
   readonly topic: string;
   readonly partitions: number;
   readonly seconds: number;
+  /** Records per second. */
+  readonly perS: number;
 }
 
-const RECORDS_PER_S = 3000;
 const VALUE = randomBytes(200);
 /** So large that each log gets its own files at once, like those of a topic in use. */
 const FIRST_VALUE = randomBytes(65 * 1024);
@@ -51,8 +52,8 @@ async function connect({ brokers, topic, partitions }: SteadyOrder): Promise<Pro
 }
 
 async function measure(producer: Producer, order: SteadyOrder): Promise<Figures> {
-  const { topic, partitions, pids, seconds } = order;
-  const pace = new RatePacer(RECORDS_PER_S, performance.now());
+  const { topic, partitions, pids, seconds, perS } = order;
+  const pace = new RatePacer(perS, performance.now());
   const sent: Promise<number>[] = [];
   const sendUpTo = async (count: number): Promise<void> => {
     while (sent.length < count) {
@@ -65,10 +66,10 @@ async function measure(producer: Producer, order: SteadyOrder): Promise<Figures>
     }
   };
   // These records come first and are not measured, so that queues have their usual length.
-  const leadIn = Math.ceil(Math.min(1, seconds) * RECORDS_PER_S);
+  const leadIn = Math.ceil(Math.min(1, seconds) * perS);
   await sendUpTo(leadIn);
   const [startS, startMs] = [cpuS(pids), performance.now()];
-  await sendUpTo(leadIn + seconds * RECORDS_PER_S);
+  await sendUpTo(leadIn + seconds * perS);
   const [usedS, tookMs] = [cpuS(pids) - startS, performance.now() - startMs];
   const latencies = (await Promise.all(sent)).slice(leadIn);
   return {

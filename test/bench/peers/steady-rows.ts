@@ -9,7 +9,7 @@ import type { RelevoSystem } from './relevo-system.ts';
 import { eachOf, shared, versions, type Plan, type PreparedRow, type Stage } from './stage.ts';
 import type { SteadyOrder } from './steady-producer.ts';
 
-const PRODUCER = fileURLToPath(new URL('./steady-producer.ts', import.meta.url));
+export const STEADY_PRODUCER = fileURLToPath(new URL('./steady-producer.ts', import.meta.url));
 const SECONDS = 4;
 
 /** The row that the others are compared with. */
@@ -26,15 +26,24 @@ const slowerAtMost = (ratio: number): Bar => ({
   otherRow: FEW_PARTITIONS,
 });
 
-const producer = shared(async (stage) => stage.startNode(PRODUCER, ROOT));
-const producerBefore = shared(async (stage) => stage.startNode(PRODUCER, stage.beforeRoot ?? ROOT));
+const producer = shared(async (stage) => stage.startNode(STEADY_PRODUCER, ROOT));
+const producerBefore = shared(async (stage) =>
+  stage.startNode(STEADY_PRODUCER, stage.beforeRoot ?? ROOT),
+);
 
 async function steady(stage: Stage, partitions: number, ...bars: Bar[]): Promise<PreparedRow> {
   const systems = await versions(stage);
   const topic = `steady-${partitions}`;
   const send = async ({ cluster, pids }: RelevoSystem, seconds: number): Promise<Figures> => {
     const load = await (cluster === systems.Relevo.cluster ? producer : producerBefore)(stage);
-    const order: SteadyOrder = { brokers: cluster.bootstrap, pids, topic, partitions, seconds };
+    const order: SteadyOrder = {
+      brokers: cluster.bootstrap,
+      pids,
+      topic,
+      partitions,
+      seconds,
+      perS: 3000,
+    };
     return JSON.parse(await load.ask(JSON.stringify(order))) as Figures;
   };
   for (const system of Object.values(systems)) {
