@@ -1,4 +1,5 @@
 import { brokerId, uuidFromBytes } from '@relevo/base/ids';
+import { DiskError } from '@relevo/base/ports';
 import type { InjectableIoPorts } from '@relevo/base/ports';
 import { LogDirectory } from '@relevo/log/directory/log-directory';
 import { readMetaProperties } from '@relevo/log/directory/meta-properties';
@@ -11,8 +12,15 @@ import { createPeerAuth } from '@relevo/node/security/create-peer-auth';
 const rootOf = (config: NodeConfig): string => config['log.dir'].replace(/\/+$/, '');
 
 /** Whether a version before 0.5 has used the directory last. To open it would convert it. */
-export const isFromOlderVersion = (config: NodeConfig, { disk }: InjectableIoPorts): boolean =>
-  readMetaProperties(disk, rootOf(config))?.hasDoubtfulFailures === true;
+export function isFromOlderVersion(config: NodeConfig, { disk }: InjectableIoPorts): boolean {
+  try {
+    return readMetaProperties(disk, rootOf(config))?.hasDoubtfulFailures === true;
+  } catch (error) {
+    // Opening the directory fails too then, and says who owns it.
+    if (error instanceof DiskError && error.code === 'DENIED') return false;
+    throw error;
+  }
+}
 
 /** Rejects with a StartError while a controller runs a version before 0.5. */
 export function refuseOlderControllers(config: NodeConfig, deps: NodeDeps): Promise<void> {
