@@ -1,7 +1,8 @@
-/** The guides for users of HTTP, MQTT and Kafka's clients. */
+/** The guides for users of HTTP, plain gRPC, MQTT and Kafka's clients. */
 import { join } from 'node:path';
 import { expect } from 'vitest';
 import { kafkaClassPath } from '../bench/kafka.ts';
+import { ROOT } from '../lib/paths.ts';
 import { freePorts } from '../lib/ports.ts';
 import { MOSQUITTO } from '../lib/servers/mosquitto.ts';
 import { WAIT, followGuide } from './reader.ts';
@@ -24,6 +25,15 @@ followGuide('docs/programming/http.md', async (reader) => {
   await relevo.admin.schemas.register({ subject: 'orders-value', type: 'AVRO', text });
   for (const command of ['?decode', 'search'])
     expect(await reader.upTo(command)).toContain('{"id":9007199254740993,"total":"19.90"}');
+});
+
+followGuide('docs/programming/grpc.md', async (reader) => {
+  const { relevo } = await reader.startCluster();
+  reader.replace('node_modules/relevo/proto', join(ROOT, 'proto'));
+  // These are paths of files, and no imports.
+  reader.replace("'relevo/client/v1", "'relevo/client/v1");
+  await reader.toTheEnd();
+  expect(await valuesOf(relevo, 'orders')).toEqual(['paid']);
 });
 
 followGuide('docs/programming/mqtt.md', async (reader) => {

@@ -90,7 +90,7 @@ export const PROTOCOLS: readonly Job[] = [
   }),
   tests('long-protocol-guides', [85, 0.5], 'long test/guides/protocols', {
     about: [
-      'docs/programming/{http,mqtt}.md',
+      'docs/programming/{grpc,http,mqtt}.md',
       'docs/{reference/kafka-tools,start/from-kafkajs}.md',
     ],
     needs: ['java', 'micromamba'],
