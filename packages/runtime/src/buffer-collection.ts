@@ -5,9 +5,12 @@
  */
 import { setFlagsFromString } from 'node:v8';
 import { runInNewContext } from 'node:vm';
+import { memoryLimitBytes } from './memory-limit.ts';
 import { afterEachReceived } from './received-bytes.ts';
 
 const SCAVENGE_EVERY_BYTES = 12_000_000;
+/** With less memory, buffers that wait longer for a full collection could get the process killed. */
+const ROOMY_BYTES_MIN = 512 * 2 ** 20;
 
 type Collect = (options: { readonly type: 'minor' }) => void;
 
@@ -20,7 +23,8 @@ function collector(): Collect {
 /** Sets flags of V8, so call it only in a process that is Relevo's own. */
 export function collectBuffersEarly(): void {
   // Buffers that outlive two scavenges then count like the rest of the heap, and not towards the 64 MB.
-  setFlagsFromString('--external-memory-accounted-in-global-limit');
+  if (memoryLimitBytes() >= ROOMY_BYTES_MIN)
+    setFlagsFromString('--external-memory-accounted-in-global-limit');
   let collect: Collect | undefined;
   const scavenge = (): void => (collect ??= collector())({ type: 'minor' });
   afterEachReceived(SCAVENGE_EVERY_BYTES, () => setImmediate(scavenge));
