@@ -94,7 +94,7 @@ export const DATA: readonly Job[] = [
     ],
     needs: ['history', 'python'],
   }),
-  tests('long-stored-data', [260, 0.6], 'long test/cluster/upgrades/upgrade.', {
+  tests('long-stored-data', [300, 0.8], 'long test/cluster/upgrades/upgrade.', {
     guardsData,
     about: STORED_FORMATS,
     covers: [...BROKERS, ...RECORDINGS],

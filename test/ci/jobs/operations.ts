@@ -57,7 +57,7 @@ export const OPERATIONS: readonly Job[] = [
     needs: ['apt'],
     covers: ['test/cluster/observability', 'deploy/observability'],
   }),
-  tests('console', [390, 1], 'console', {
+  tests('console', [480, 1], 'console', {
     about: [
       'packages/{console,http-api}/',
       'packages/http-server/src/inspection/',
