@@ -66,7 +66,7 @@ test('the default logger shows a setting that was deleted from the code, with a 
       await relevo.close();`;
     return (await node('--input-type=module', '-e', program)).stderr;
   };
-  expect(await logOf('attempts: 1')).not.toContain('stored settings');
+  expect(await logOf('retry: { attempts: 1 }')).not.toContain('stored settings');
   const reset = 'alter mailer --unset share.delivery.count.limit';
   expect(await logOf('')).toContain(`relevo queue ${reset}`);
   await queueCommand(reset);
