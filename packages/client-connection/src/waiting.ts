@@ -71,7 +71,7 @@ export interface WaitOptions {
 
 /** Rejects `wait` on timeout or when the signal is aborted. */
 export function withTimeoutAndSignal<Value>(
-  wait: Omit<PromiseWithResolvers<Value>, 'resolve'>,
+  wait: { readonly promise: Promise<Value>; reject(error: Error): void },
   options: WaitOptions,
 ): Promise<Value> {
   const { timers, timeoutMs, onTimeout, signal } = options;

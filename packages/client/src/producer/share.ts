@@ -8,7 +8,7 @@ export class ProducerBufferShare {
   /** The unacknowledged batches, with the bytes that this producer has added to each. */
   readonly #parts = new Map<Batch, { bytes: number }>();
   /** This producer's pending `flush` calls. Closing it resolves them, even if shared batches are still in flight. */
-  readonly flushes: Set<PromiseWithResolvers<void>> = new Set();
+  readonly flushes: Set<{ resolve(): void }> = new Set();
   #bufferedBytes = 0;
   #isClosed = false;
 
