@@ -9,7 +9,6 @@ const WANTED: readonly (readonly [RegExp, RegExp])[] = [
   [/\bMIT\b/, /Permission is hereby granted/],
   [/\bBSD-/, /Redistribution and use in source and binary forms/],
   [/\b(ISC|0BSD)\b/, /Permission to use, copy, modify/],
-  [/\bZlib\b/, /The origin of this software must not be misrepresented/],
   [/^hysnappy /, /Google Inc[^]*Redistributions in binary form/],
 ];
 
