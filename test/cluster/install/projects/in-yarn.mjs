@@ -24,7 +24,7 @@ const running = [app.run(relevo), runPipeline(relevo, pipeline, { signal: stoppi
 
 const hasCommitted = async () =>
   (await relevo.admin.describeGroup('files.connect').catch(() => undefined))?.partitions.some(
-    ({ lag }) => lag !== undefined,
+    ({ offset }) => offset > 0,
   );
 for (let attempt = 0; !(await hasCommitted()); attempt++) {
   if (attempt === 300) throw new Error('the connector has committed nothing');
