@@ -246,7 +246,7 @@ export class QueueWorkerSession {
     };
     const link: QueueLeaderLink = new QueueLeaderLink({ address, open }, this.#deps, {
       awaitsFailover: () => this.#awaitsFailover,
-      onRules: ({ attemptsMax, isUnordered = false, problems }) => {
+      onRules: ({ attemptsMax, isUnordered, problems }) => {
         this.#problems.set(link, problems);
         this.attemptsMax = attemptsMax;
         this.#mayPrefetch = attemptsMax !== 1;
