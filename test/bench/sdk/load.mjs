@@ -42,7 +42,10 @@ const LOADS = {
 
   async enqueue(count) {
     let failure;
-    const producer = relevo.producer({ compression, ...options, onDelivery: ({ error }) => (failure ??= error),
+    const producer = relevo.producer({
+      compression,
+      ...options,
+      onDelivery: ({ error }) => (failure ??= error),
     });
     const stop = stopwatch();
     for (let sent = 0; sent < count; sent++)
