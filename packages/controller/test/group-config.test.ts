@@ -33,7 +33,8 @@ test('settings of a group override the defaults of the broker, survive a snapsho
     paused: true,
     autoOffsetReset: { kind: 'byDuration', durationMs: 86_460_500 },
   });
-  expect(describeGroupSettings(image, 'mail', defaults).slice(0, 3)).toMatchObject([
+  expect(describeGroupSettings(image, 'mail', defaults).slice(0, 4)).toMatchObject([
+    { name: 'errors.deadletterqueue.copy.record.enable', value: 'true', source: 'default' },
     { name: 'errors.deadletterqueue.topic.name', value: '', source: 'default' },
     { name: 'share.auto.offset.reset', source: 'group', inherited: { value: 'latest' } },
     { name: 'share.delivery.count.limit', value: '9', source: 'broker' },
