@@ -26,7 +26,7 @@ export const GATE: readonly Job[] = [
     occupies: ENGINE_AND_PORTS,
   }),
   tests('kafka-answers', [60, 1.1], 'interop test/interop/differential/'),
-  tests('test', [95, 2], 'unit,features', {
+  tests('test', [125, 1.5], 'unit,features', {
     command: 'npm test --',
     covers: WITH_CONSOLE,
   }),
