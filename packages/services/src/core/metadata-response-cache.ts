@@ -47,6 +47,8 @@ export class MetadataResponseCache<Answer extends object> {
   /** Returns the encoding of a cached response, which must not be modified, or undefined if it is not cached. */
   encodingOf(answer: Answer, encode: () => Uint8Array): Uint8Array | undefined {
     if (!this.#encoded.has(answer)) return undefined;
-    return this.#encoded.getOrInsertComputed(answer, () => encode());
+    const bytes = this.#encoded.get(answer) ?? encode();
+    this.#encoded.set(answer, bytes);
+    return bytes;
   }
 }
