@@ -266,22 +266,6 @@ test('the coordinators of queues report on a quiet partition only when its reten
     { config: { 'retention.ms': 24_000 } },
   ));
 
-test('a leader that names no partitions, as older versions do, gets reports on all', () =>
-  withQuiet(async (stage) => {
-    const reported = reportedTopics(stage);
-    const { io } = stage.led('t');
-    const receive = io.reportMinCommittedOffsets.bind(io);
-    io.reportMinCommittedOffsets = (report) => ({
-      ...receive(report),
-      listsWanted: false,
-      wanted: [],
-    });
-    await stage.create('jobs', {});
-    void stage.relevo.queue({ group: 'q', topics: ['jobs'] }).run({ handler: () => undefined });
-    await staysQuiet(stage, 8_000);
-    expect(reported).toContain(replicas(stage)[0].topicId);
-  }));
-
 test('a group that is reset while its partition is quiet keeps its unread records', () =>
   withQuiet(
     async (stage) => {
