@@ -40,7 +40,7 @@ const unzstd = promisify(zlib.zstdDecompress) as unknown as (
 
 /** The output of gzip and zstd is collected in pieces of up to this size. */
 const PIECE_BYTES_MAX = 1 << 20;
-/** A guess at how much zstd has saved. Each further piece costs a trip to the thread pool. */
+/** A guess at how much zstd has saved, if a frame does not say. Each further piece costs a trip to the thread pool. */
 const ZSTD_RATIO = 8;
 /** A frame of zstd begins with this. Deno's zlib stops before the second one. */
 const ZSTD_MAGIC = Buffer.from('28b52ffd', 'hex');
@@ -166,7 +166,7 @@ async function gzipDecompress(
 
 /** Decompresses all frames of zstd. Like Java, it refuses bytes that follow the last one. */
 async function zstdDecompress(bytes: Buffer, maxBytes: number): Promise<Uint8Array> {
-  const chunkSize = pieceBytes(ZSTD_RATIO * bytes.length);
+  const chunkSize = pieceBytes((statedZstdBytes(bytes) ?? ZSTD_RATIO * bytes.length) + 1);
   const limits = { maxOutputLength: maxBytes + 1, chunkSize };
   const { buffer, engine } = await unzstd(bytes, { ...limits, info: true });
   const rest = bytes.subarray(engine.bytesWritten);
@@ -174,6 +174,16 @@ async function zstdDecompress(bytes: Buffer, maxBytes: number): Promise<Uint8Arr
   if (rest.length < bytes.length && rest.subarray(0, 4).equals(ZSTD_MAGIC))
     return Buffer.concat([buffer, await zstdDecompress(rest, maxBytes - buffer.length)]);
   throw malformedCompressionError('zstd', 'bytes follow the last frame');
+}
+
+/** The size that the first frame's header states, if that takes two or four bytes (RFC 8878, 3.1.1.1). It may be wrong. */
+function statedZstdBytes(frame: Buffer): number | undefined {
+  const descriptor = frame[4] ?? 0;
+  const [sizeFlag, hasWindow] = [descriptor >> 6, (descriptor & 0x20) === 0];
+  const at = hasWindow ? 6 : 5;
+  if (frame.length < at + 4) return undefined;
+  if (sizeFlag === 1) return 256 + frame.readUInt16LE(at);
+  return sizeFlag === 2 ? frame.readUInt32LE(at) : undefined;
 }
 
 const pieceBytes = (expected: number): number =>
