@@ -2,8 +2,9 @@
  * Kafka's four compression codecs. gzip and zstd come from Node.js, which can limit their output. The
  * libraries of the others are loaded on first use, and their output size is checked beforehand.
  *
- * gzip and zstd run on the thread pool. LZ4 and snappy decompress on the event loop (1 ms
- * per MiB), because their libraries would hold on to as much as 64 MiB in each of 16 threads.
+ * gzip runs on the thread pool, and so does zstd for large batches: for small ones the trip costs more
+ * than the work. LZ4 and snappy decompress on the event loop (1 ms per MiB), because their libraries
+ * would hold on to as much as 64 MiB in each of 16 threads.
  */
 import { setImmediate } from 'node:timers/promises';
 import { promisify } from 'node:util';
@@ -32,11 +33,7 @@ import { tryLoadNativeLibrary } from './native-library.ts';
 const gzip = promisify<Uint8Array, zlib.ZlibOptions, Buffer>(zlib.gzip);
 const gunzip = promisify<Uint8Array, zlib.ZlibOptions, Buffer>(zlib.gunzip);
 const zstd = promisify<Uint8Array, zlib.ZstdOptions, Buffer>(zlib.zstdCompress);
-/** With `info`, the result also says how much of the input was read. */
-const unzstd = promisify(zlib.zstdDecompress) as unknown as (
-  bytes: Uint8Array,
-  options: zlib.ZstdOptions & { info: true },
-) => Promise<{ buffer: Buffer; engine: zlib.ZstdDecompress }>;
+const unzstd = promisify<Uint8Array, zlib.ZstdOptions, Buffer>(zlib.zstdDecompress);
 
 /** The output of gzip and zstd is collected in pieces of up to this size. */
 const PIECE_BYTES_MAX = 1 << 20;
@@ -44,9 +41,19 @@ const PIECE_BYTES_MAX = 1 << 20;
 const ZSTD_RATIO = 8;
 /** A frame of zstd begins with this. Deno's zlib stops before the second one. */
 const ZSTD_MAGIC = Buffer.from('28b52ffd', 'hex');
-/** Snappy decompression yields to the event loop after about this many bytes of output. */
+/** Work on the event loop yields after about this many plain bytes. A call costs as much as some more. */
 const TURN_BYTES = 1 << 20;
-const SNAPPY_CALL_BYTES = 2048;
+const CALL_BYTES = 2048;
+/** zstd compresses up to this many bytes on the event loop, in about as much time as it decompresses a turn's. */
+const ZSTD_ON_LOOP_BYTES = TURN_BYTES / 4;
+
+/** What zlib returns with the option `info`. */
+interface Unpacked {
+  readonly buffer: Buffer;
+  readonly engine: zlib.ZstdDecompress;
+}
+
+let turnBytes = 0;
 
 export const compressionCodecs: CompressionCodecs = createCompressionCodecs(tryLoadNativeLibrary);
 
@@ -87,7 +94,7 @@ export function createCompressionCodecs(findNative: NativeLibraryLoader): Compre
         case 'lz4':
           return (await lz4()).compress(asBuffer(bytes));
         case 'zstd':
-          return zstd(bytes, { pledgedSrcSize: bytes.length, chunkSize: pieceBytes(bytes.length) });
+          return zstdCompress(bytes);
       }
     },
 
@@ -128,19 +135,22 @@ function onFirstUse<Library>(
 
 /** Wraps snappy so that decompressing many blocks in a row does not block the event loop. */
 function snappyInTurns(library: () => Promise<CodecLibrary>): SnappyBlockCodec {
-  let turnBytes = 0;
   return {
     compress: async (block) => (await library()).compress(asBuffer(block)),
     decompress: async (block) => {
       const plain = await (await library()).decompress(asBuffer(block));
-      turnBytes += plain.length + SNAPPY_CALL_BYTES;
-      if (turnBytes >= TURN_BYTES) {
-        turnBytes = 0;
-        await setImmediate();
-      }
+      await tookTurn(plain.length);
       return plain;
     },
   };
+}
+
+/** Counts work that was done on the event loop. Once that fills a turn, others go first. */
+function tookTurn(plainBytes: number): Promise<void> | undefined {
+  turnBytes += plainBytes + CALL_BYTES;
+  if (turnBytes < TURN_BYTES) return undefined;
+  turnBytes = 0;
+  return setImmediate();
 }
 
 /** Decompresses gzip. Like Java, it ignores bytes that follow the last gzip member. */
@@ -164,16 +174,43 @@ async function gzipDecompress(
   }
 }
 
+async function zstdCompress(bytes: Uint8Array): Promise<Uint8Array> {
+  const pledgedSrcSize = bytes.length;
+  if (bytes.length > ZSTD_ON_LOOP_BYTES)
+    return zstd(bytes, { pledgedSrcSize, chunkSize: pieceBytes(bytes.length) });
+  await tookTurn(bytes.length * (TURN_BYTES / ZSTD_ON_LOOP_BYTES));
+  return zlib.zstdCompressSync(bytes, { pledgedSrcSize });
+}
+
 /** Decompresses all frames of zstd. Like Java, it refuses bytes that follow the last one. */
 async function zstdDecompress(bytes: Buffer, maxBytes: number): Promise<Uint8Array> {
-  const chunkSize = pieceBytes((statedZstdBytes(bytes) ?? ZSTD_RATIO * bytes.length) + 1);
-  const limits = { maxOutputLength: maxBytes + 1, chunkSize };
-  const { buffer, engine } = await unzstd(bytes, { ...limits, info: true });
+  const expected = statedZstdBytes(bytes) ?? ZSTD_RATIO * bytes.length;
+  const options = {
+    info: true,
+    maxOutputLength: maxBytes + 1,
+    chunkSize: Math.min(Math.max(64, expected + 1), PIECE_BYTES_MAX),
+  };
+  const isSmall = Math.max(expected, bytes.length) < TURN_BYTES;
+  const small = isSmall ? zstdDecompressInTurn(bytes, options) : undefined;
+  const { buffer, engine } = (small ?? (await unzstd(bytes, options))) as unknown as Unpacked;
+  // The engine lives until the next full collection, and its output should not wait for that.
+  Object.assign(engine, { _outBuffer: undefined, buffers: undefined });
+  if (small !== undefined) await tookTurn(buffer.length);
   const rest = bytes.subarray(engine.bytesWritten);
   if (rest.length === 0 || buffer.length > maxBytes) return buffer;
   if (rest.length < bytes.length && rest.subarray(0, 4).equals(ZSTD_MAGIC))
     return Buffer.concat([buffer, await zstdDecompress(rest, maxBytes - buffer.length)]);
   throw malformedCompressionError('zstd', 'bytes follow the last frame');
+}
+
+/** Returns undefined as soon as the output is more than a turn's. */
+function zstdDecompressInTurn(bytes: Buffer, options: zlib.ZstdOptions): Buffer | undefined {
+  try {
+    return zlib.zstdDecompressSync(bytes, { ...options, maxOutputLength: TURN_BYTES });
+  } catch (error) {
+    if (isTooLarge(error)) return undefined;
+    throw error;
+  }
 }
 
 /** The size that the first frame's header states, if that takes two or four bytes (RFC 8878, 3.1.1.1). It may be wrong. */
@@ -189,11 +226,12 @@ function statedZstdBytes(frame: Buffer): number | undefined {
 const pieceBytes = (expected: number): number =>
   Math.min(Math.max(expected, zlib.constants.Z_DEFAULT_CHUNK), PIECE_BYTES_MAX);
 
+const isTooLarge = (error: unknown): boolean =>
+  error instanceof RangeError && 'code' in error && error.code === 'ERR_BUFFER_TOO_LARGE';
+
 function asBatchError(type: CompressionType, maxBytes: number, error: unknown): BatchError {
   if (error instanceof BatchError) return error;
-  if (error instanceof RangeError && 'code' in error && error.code === 'ERR_BUFFER_TOO_LARGE') {
-    return decompressedTooLargeError(type, maxBytes);
-  }
+  if (isTooLarge(error)) return decompressedTooLargeError(type, maxBytes);
   return malformedCompressionError(
     type,
     error instanceof Error ? error.message : String(error),

@@ -27,10 +27,10 @@ const program = (setUp: string) => `
   for (let count = 0; count < 512; count++) if (!client.write(bytes)) await once(client, 'drain');
   client.end();`;
 
-function fullCollections(setUp: string): number {
+function numberPrintedBy(source: string): number {
   const { stdout, stderr } = spawnSync(
     process.execPath,
-    ['--min-semi-space-size=32', '--input-type=module', '--eval', program(setUp)],
+    ['--min-semi-space-size=32', '--input-type=module', '--expose-gc', '--eval', source],
     { cwd: import.meta.dirname, encoding: 'utf8', timeout: 100_000 },
   );
   expect(stderr).toBe('');
@@ -38,9 +38,19 @@ function fullCollections(setUp: string): number {
 }
 
 test('the buffers of sockets bring on no full collections', () => {
-  expect(fullCollections('collectBuffersEarly();')).toBeLessThanOrEqual(1);
+  expect(numberPrintedBy(program('collectBuffersEarly();'))).toBeLessThanOrEqual(1);
 });
 
 test('V8 still needs that help', () => {
-  expect(fullCollections('')).toBeGreaterThanOrEqual(4);
+  expect(numberPrintedBy(program(''))).toBeGreaterThanOrEqual(4);
+});
+
+test('a scavenge frees what zstd has decompressed', () => {
+  const heldBytes = numberPrintedBy(`
+    import { compressionCodecs } from '@relevo/runtime/compression';
+    const packed = await compressionCodecs.compress('zstd', Buffer.alloc(65_536));
+    for (let count = 0; count < 300; count++) await compressionCodecs.decompress('zstd', packed, 65_536);
+    for (let count = 0; count < 3; count++) await gc({ type: 'minor', execution: 'async' });
+    console.log(process.memoryUsage().arrayBuffers);`);
+  expect(heldBytes).toBeLessThan(100 * 65_536);
 });

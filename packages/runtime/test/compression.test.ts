@@ -1,4 +1,5 @@
 import { randomBytes } from 'node:crypto';
+import { constants, zstdCompressSync } from 'node:zlib';
 import * as fc from 'fast-check';
 import { describe, expect, test } from 'vitest';
 import { BatchBuilder } from '@relevo/record/batch-builder';
@@ -162,6 +163,35 @@ test('zstd has all its frames, and nothing after them', async () => {
   expect(Buffer.concat([plain, plain]).equals(await read(frame, frame))).toBe(true);
   expect(await codeOf(read(frame, Buffer.from('junk')))).toBe('BAD_COMPRESSED_DATA');
   expect(await codeOf(read(frame, frame.subarray(0, -1)))).toBe('BAD_COMPRESSED_DATA');
+});
+
+test.each([0, 1, 300, 70_000, 2 ** 18 + 1, 2 ** 20 - 1, 2 ** 20, 3_000_000])(
+  'zstd reads %i bytes, whatever its first frame says of their size',
+  async (size) => {
+    const plain = Buffer.alloc(size, 'relevo');
+    const halves = [plain.subarray(0, 300), plain.subarray(300)];
+    const frames = await Promise.all(
+      halves.map((half) => compressionCodecs.compress('zstd', half)),
+    );
+    const unsized = zstdCompressSync(plain, { params: { [constants.ZSTD_c_contentSizeFlag]: 0 } });
+    const whole = await compressionCodecs.compress('zstd', plain);
+    for (const packed of [whole, unsized, Buffer.concat(frames)]) {
+      expect(plain.equals(await compressionCodecs.decompress('zstd', packed, size))).toBe(true);
+      if (size === 0) continue;
+      expect(await codeOf(compressionCodecs.decompress('zstd', packed, size - 1))).toBe(
+        'TOO_LARGE',
+      );
+    }
+  },
+);
+
+test('many small batches of zstd let timers run', async () => {
+  const packed = await compressionCodecs.compress('zstd', Buffer.alloc(65_536));
+  let hasRun = false;
+  setImmediate(() => (hasRun = true));
+  for (let count = 0; count < 20; count++)
+    await compressionCodecs.decompress('zstd', packed, LIMIT);
+  expect(hasRun).toBe(true);
 });
 
 test('the decoder for large LZ4 frames agrees with the library, also about damage', async () => {
