@@ -2,21 +2,22 @@
 export class Fifo<Item> {
   #items: (Item | undefined)[] = [];
   #head = 0;
+  #end = 0;
 
   get size(): number {
-    return this.#items.length - this.#head;
+    return this.#end - this.#head;
   }
 
   push(item: Item): void {
-    this.#items.push(item);
+    this.#items[this.#end++] = item;
   }
 
   peek(): Item | undefined {
-    return this.#items[this.#head];
+    return this.size === 0 ? undefined : this.#items[this.#head];
   }
 
   last(): Item | undefined {
-    return this.size === 0 ? undefined : this.#items.at(-1);
+    return this.size === 0 ? undefined : this.#items[this.#end - 1];
   }
 
   findLast(matches: (item: Item) => boolean): Item | undefined {
@@ -28,12 +29,15 @@ export class Fifo<Item> {
   }
 
   shift(): Item | undefined {
-    const item = this.#items[this.#head];
+    const item = this.peek();
     if (item === undefined) return undefined;
     // Clear the slot, so that the item, which may be large, can be garbage-collected.
     this.#items[this.#head++] = undefined;
-    if (this.#head >= 64 && this.#head * 2 >= this.#items.length) {
-      this.#items = this.#items.slice(this.#head);
+    const isHalfGone = this.#head >= 64 && this.#head * 2 >= this.#end;
+    if (isHalfGone) this.#items = this.#items.slice(this.#head, this.#end);
+    // A queue that often runs empty uses the same slots again.
+    if (isHalfGone || this.size === 0) {
+      this.#end = this.size;
       this.#head = 0;
     }
     return item;
@@ -43,7 +47,7 @@ export class Fifo<Item> {
   clear(): Item[] {
     const items = this.toArray();
     this.#items = [];
-    this.#head = 0;
+    this.#head = this.#end = 0;
     return items;
   }
 }

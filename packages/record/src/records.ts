@@ -55,6 +55,8 @@ export class RecordCursor implements RecordView {
   #start = 0;
   #offsetDeltaAt = 0;
   #end = 0;
+  #key: Uint8Array | undefined;
+  #value: Uint8Array | undefined;
 
   /**
    * Reads the uncompressed batch at `at`, or `decompressed`: the decompressed records section of a
@@ -93,19 +95,19 @@ export class RecordCursor implements RecordView {
       if (remaining === 0) return false;
       throw new BatchError('BAD_COUNT', `${remaining} bytes follow the last record`);
     }
-    this.#withBatchError(this.#readOne);
+    this.#key = this.#value = undefined;
+    try {
+      this.#readOne();
+    } catch (error) {
+      throw this.#asBatchError(error);
+    }
     this.#read++;
     return true;
   }
 
-  #withBatchError<Result>(read: () => Result): Result {
-    try {
-      return read();
-    } catch (error) {
-      if (!(error instanceof BytesError)) throw error;
-      const message = `record ${this.#read}: ${error.message}`;
-      throw new BatchError('BAD_LENGTH', message, { cause: error });
-    }
+  #asBatchError(error: unknown): unknown {
+    if (!(error instanceof BytesError)) return error;
+    return new BatchError('BAD_LENGTH', `record ${this.#read}: ${error.message}`, { cause: error });
   }
 
   get offset(): Offset {
@@ -119,12 +121,12 @@ export class RecordCursor implements RecordView {
 
   get key(): Uint8Array | null {
     if (this.#keyLength < 0) return null;
-    return this.#view(this.#keyAt, this.#keyLength);
+    return (this.#key ??= this.#view(this.#keyAt, this.#keyLength));
   }
 
   get value(): Uint8Array | null {
     if (this.#valueLength < 0) return null;
-    return this.#view(this.#valueAt, this.#valueLength);
+    return (this.#value ??= this.#view(this.#valueAt, this.#valueLength));
   }
 
   /** A faster `subarray`. The built-in looks up the array's memory each time, which costs a consumer 10%. */
@@ -191,7 +193,11 @@ export class RecordCursor implements RecordView {
   firstHeaders(countMax: number): readonly RecordHeaderView[] {
     // Fast path: the header count is 0 for most records.
     if (!this.hasHeaders) return NO_HEADERS;
-    return this.#withBatchError(() => this.#readHeaders(countMax));
+    try {
+      return this.#readHeaders(countMax);
+    } catch (error) {
+      throw this.#asBatchError(error);
+    }
   }
 
   #readHeaders(countMax: number): RecordHeaderView[] {
@@ -206,7 +212,7 @@ export class RecordCursor implements RecordView {
     return headers;
   }
 
-  readonly #readOne = (): void => {
+  #readOne(): void {
     const reader = this.#reader;
     const header = this.#header;
     this.#start = reader.position;
@@ -239,7 +245,7 @@ export class RecordCursor implements RecordView {
     this.#end = end;
     reader.position = end;
     this.#offset = header.baseOffset + offsetDelta;
-  };
+  }
 }
 
 /** Whether the current records have equal keys, values and headers. Times and offsets may differ. */

@@ -313,7 +313,16 @@ export class ConsumerHandlerRunner<Key, Value> {
     job.attempts++;
     try {
       const { signal } = ownership;
-      const failure = await this.#call(tasks, { signal, attempt: job.attempts });
+      const slot = this.#freeSlots.pop() ?? this.#slots.length;
+      this.#slots[slot] = tasks;
+      let failure: { readonly error: unknown } | undefined;
+      try {
+        await this.#handle(tasks.map(recordOf), { signal, attempt: job.attempts });
+      } catch (error) {
+        failure = { error };
+      }
+      this.#slots[slot] = undefined;
+      this.#freeSlots.push(slot);
       // An aborted handler may have returned early, so do not mark its records as processed.
       if (signal.aborted) this.#done(job);
       else if (
@@ -331,24 +340,6 @@ export class ConsumerHandlerRunner<Key, Value> {
       this.#running--;
       ownership.leave();
       this.startHandlers();
-    }
-  }
-
-  async #call(
-    tasks: readonly Task<Key, Value>[],
-    context: { readonly signal: AbortSignal; readonly attempt: number },
-  ): Promise<{ readonly error: unknown } | undefined> {
-    const records = tasks.map(({ record }) => record);
-    const slot = this.#freeSlots.pop() ?? this.#slots.length;
-    this.#slots[slot] = tasks;
-    try {
-      await this.#handle(records, context);
-      return undefined;
-    } catch (error) {
-      return { error };
-    } finally {
-      this.#slots[slot] = undefined;
-      this.#freeSlots.push(slot);
     }
   }
 
@@ -464,3 +455,5 @@ function handlerFailed(
     { cause },
   );
 }
+
+const recordOf = <Key, Value>({ record }: Task<Key, Value>): Task<Key, Value>['record'] => record;
