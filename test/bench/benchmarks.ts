@@ -14,6 +14,7 @@ export const BENCHMARKS = new Map<string, () => Promise<{ run: () => Promise<boo
   ['everyday', () => import('./everyday/everyday.ts')],
   ['chart', () => import('./chart.ts')],
   ['sdk', () => import('./sdk/sdk.ts')],
+  ['features', () => import('./features/features.ts')],
   ['groups', () => import('./groups.ts')],
   ['queue-peers', () => import('./queue-peers.ts')],
   ['streams', () => import('./streams.ts')],

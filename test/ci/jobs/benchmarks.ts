@@ -33,6 +33,7 @@ export const BENCHMARKS: readonly Job[] = [
     ['groups', 'delays', 'record-ids', 'schemas', 'http', 'mqtt', 'queue-peers', 'connectors'],
     { about: ['test/bench/queues/'], needs: ['java', 'micromamba', 'postgresql'] },
   ),
+  benchmarks('interfaces', [60, 1.5], ['features'], {}),
   benchmarks('streams', [75, 0.8], ['streams', 'streams-state', 'streams-merge'], {
     needs: ['java'],
   }),
