@@ -283,7 +283,10 @@ async function refuseUnsaidStart({ admin }: Relevo, group: string, topic: string
     throw usageError(noStartText(group, topic, (start) => `--from ${start}`));
 }
 
-/** Consumes as a member of a consumer group. Offsets are committed once the records are written to stdout. */
+const COMMIT_EVERY_MS = 100;
+const LOST = 'partitions were taken from this member; the group gets its last records again';
+
+/** Consumes as a member of a consumer group. Only records that were written to stdout are committed. */
 async function share(
   context: CommandContext,
   relevo: Relevo,
@@ -299,7 +302,8 @@ async function share(
     topics: [topic],
     from,
     isolation,
-    autoCommit: false,
+    autoCommitIntervalMs: COMMIT_EVERY_MS,
+    onLost: () => context.out.note(LOST),
     ...(skipGaps && { onOutOfRange: 'earliest' }),
     onGap: (gap) => context.out.note(gapText(gap)),
     onStalled: (stall) => context.out.note(stallText(stall)),
@@ -310,23 +314,20 @@ async function share(
     await writer.write(records);
     await writer.flush();
     if (!(await context.out.written())) return;
+    if (!writer.done) continue;
     // Only printed records are committed, so --max leaves the rest of the batch to the group.
     const last = records[writer.records - before - 1];
-    if (last !== undefined) {
-      const { partition: one, offset, leaderEpoch } = last;
-      try {
-        // If the whole batch was printed, commit the consumer's position, which is also past
-        // transaction markers.
-        if (last === records.at(-1)) await consumer.commit();
-        else await consumer.commit([{ topic, partition: one, offset: offset + 1, leaderEpoch }]);
-      } catch (thrown) {
+    if (last === undefined) return;
+    const { partition: one, offset, leaderEpoch } = last;
+    const printed = [{ topic, partition: one, offset: offset + 1, leaderEpoch }];
+    // After a whole batch, the consumer's position is also past transaction markers.
+    await consumer
+      .commit(last === records.at(-1) ? undefined : printed)
+      .catch((thrown: unknown) => {
         if (!isFenced(thrown)) throw thrown;
-        context.out.note(
-          `${topic}-${one} was taken from this member; the group gets its last records again`,
-        );
-      }
-    }
-    if (writer.done) return;
+        context.out.note(LOST);
+      });
+    return;
   }
 }
 
