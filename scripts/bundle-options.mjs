@@ -92,8 +92,17 @@ export const without = (isLeftOut) => ({
   },
 });
 
-/** The bundles of the command line, and what each leaves out. So a broker has no connectors in memory, and a worker no broker. */
+/**
+ * The bundles of the command line, and what each leaves out. So a broker has no connectors in memory, a worker no broker, and
+ * the commands that scripts call often start sooner. bin/launch.cjs chooses among them.
+ */
 export const COMMAND_BUNDLES = {
   relevo: (path) => path === '@relevo/connect',
-  'relevo-connect': (path) => /^\.\/commands\/(?!connect\.)|^@relevo\/server\/main$/.test(path),
+  'relevo-connect': allBut('connect'),
+  'relevo-client': allBut('topic|produce|consume|group|queue|transaction|schedule|health'),
 };
+
+function allBut(commands) {
+  const others = new RegExp(`^\\./commands/(?!(${commands})\\.)|^@relevo/server/main$`);
+  return (path) => others.test(path);
+}

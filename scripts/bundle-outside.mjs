@@ -19,4 +19,4 @@ export const LOADER = 'jiti';
 export const OUTSIDE_THE_PACK = [...NATIVE, LOADER, ...WITH_PROTO_FILES, '@grpc/proto-loader'];
 
 /** Loaded by name on demand, for readable output. The bundler does not see these imports. */
-export const LOADED_WHEN_WANTED = ['cli-table3', 'pino-pretty'];
+export const LOADED_WHEN_WANTED = ['pino-pretty'];

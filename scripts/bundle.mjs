@@ -2,7 +2,7 @@
  * Bundles the sources into packages/cli/dist/relevo.cjs, with V8's code cache next to it. A
  * broker then loads in a quarter of the time (0.12 s instead of 0.5 s of CPU in a test), which
  * helps when three start on two cores. packages/cli/bin/launch.cjs runs the bundle, or the separate
- * modules if the bundle is missing or older than they are. `relevo connect` gets a second bundle.
+ * modules if the bundle is missing or older than they are. `COMMAND_BUNDLES` lists the other bundles.
  */
 import { spawnSync } from 'node:child_process';
 import { existsSync, readFileSync, readdirSync, rmSync, statSync, writeFileSync } from 'node:fs';
@@ -67,9 +67,8 @@ writeFileSync(
   licencesOf([...bundled, ...CONSOLE_LIBRARIES]),
 );
 
-const { status } = spawnSync(
-  process.execPath,
-  [join(CLI, 'bin', 'launch.cjs'), '--write-code-cache'],
-  { stdio: ['ignore', 2, 2] },
-);
-process.exitCode = status ?? 1;
+// One command of each bundle that has a code cache.
+for (const command of ['broker', 'topic']) {
+  const args = [join(CLI, 'bin', 'launch.cjs'), '--write-code-cache', command];
+  process.exitCode ||= spawnSync(process.execPath, args, { stdio: ['ignore', 2, 2] }).status ?? 1;
+}

@@ -30,8 +30,10 @@ mkdirSync(join(launcher, 'bin'), { recursive: true });
 mkdirSync(join(launcher, 'dist'), { recursive: true });
 cpSync(join(CLI, 'bin', 'launch.cjs'), join(launcher, 'bin', 'launch.cjs'));
 chmodSync(join(launcher, 'bin', 'launch.cjs'), 0o755);
-const cache = `relevo.${process.version}-${process.arch}.cache`;
-cpSync(join(CLI, 'dist', cache), join(launcher, 'dist', cache));
+for (const name of ['relevo', 'relevo-client']) {
+  const cache = `${name}.${process.version}-${process.arch}.cache`;
+  cpSync(join(CLI, 'dist', cache), join(launcher, 'dist', cache));
+}
 for (const name of Object.keys(COMMAND_BUNDLES)) {
   cpSync(join(CLI, 'dist', `${name}.cjs`), join(launcher, 'dist', `${name}.cjs`));
   // The image has no sources, so the bundle cannot be out of date.

@@ -92,7 +92,7 @@ const PACKAGES = [
     folder: 'testing',
     description: 'Relevo clusters inside the process of a test, ready in a fraction of a second',
     readme: 'README.md',
-    loadedByName: [...NATIVE, 'cli-table3'],
+    loadedByName: NATIVE,
     console: true,
     examples: true,
   },
@@ -104,7 +104,7 @@ const PACKAGES = [
     program: true,
     console: true,
     proto: true,
-    loadedByName: [...NATIVE, 'cli-table3'],
+    loadedByName: NATIVE,
   },
 ];
 

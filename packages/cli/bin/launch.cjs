@@ -26,9 +26,12 @@ const DIST = path.join(__dirname, '..', 'dist');
 const COMMAND = process.argv.slice(2).find((word) => !word.startsWith('-'));
 /** `relevo connect` has its own bundle, without a code cache. */
 const IS_CONNECT = COMMAND === 'connect';
-const NAME = IS_CONNECT ? 'relevo-connect' : 'relevo';
+/** These have a bundle of a fifth of the size (scripts/bundle-options.mjs). */
+const CLIENT_COMMANDS = 'topic produce consume group queue transaction schedule health'.split(' ');
+const IS_CLIENT = CLIENT_COMMANDS.includes(COMMAND);
+const NAME = IS_CONNECT ? 'relevo-connect' : IS_CLIENT ? 'relevo-client' : 'relevo';
 const PACK = path.join(DIST, `${NAME}.cjs`);
-const CODE_CACHE = path.join(DIST, `relevo.${process.version}-${process.arch}.cache`);
+const CODE_CACHE = path.join(DIST, `${NAME}.${process.version}-${process.arch}.cache`);
 
 /**
  * File reads and fsyncs run on libuv's threads, which mostly wait for the disk. With the default of four,
@@ -142,7 +145,7 @@ function run(script) {
 /** Loads every module, so that the cache contains the code of all of them. */
 async function writeCodeCache() {
   const script = compile();
-  await run(script).loadAllCommands();
+  await run(script).loadAllCommands(IS_CLIENT ? CLIENT_COMMANDS : undefined);
   const draft = `${CODE_CACHE}.${process.pid}`;
   writeFileSync(draft, script.createCachedData());
   renameSync(draft, CODE_CACHE);
@@ -159,7 +162,9 @@ function prepareCodeCache() {
   } catch {
     return;
   }
-  spawnSync(process.execPath, [__filename, '--write-code-cache'], { stdio: 'ignore' });
+  spawnSync(process.execPath, [__filename, '--write-code-cache', COMMAND ?? ''], {
+    stdio: 'ignore',
+  });
 }
 
 const isPoolSized = sizeThreadPool();

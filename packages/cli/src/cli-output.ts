@@ -8,8 +8,7 @@
  * The `relevo` commands in results and notes get the connection in use, except in `verbatim` ones.
  */
 import type { Writable } from 'node:stream';
-import { createRequire } from 'node:module';
-import type Table from 'cli-table3';
+import stringWidth from 'fast-string-width';
 import { escapeControlCharacters, escapeControlCharactersDeep } from '@relevo/base/printable';
 import { CommandError, EXIT_CODES } from './exit-codes.ts';
 import {
@@ -26,8 +25,6 @@ import {
   type Environment,
   type TerminalStyle,
 } from './style.ts';
-
-const require = createRequire(import.meta.url);
 
 export interface StandardStreams {
   /** The environment variables, from which NO_COLOR and FORCE_COLOR are read. */
@@ -225,46 +222,24 @@ export function formatTable(
   rows: readonly (readonly TableCell[])[],
   style: TerminalStyle = NO_STYLE,
 ): string {
-  // Load the table library lazily, because it would take a tenth of the CLI's start-up time.
-  const CliTable = require('cli-table3') as typeof Table;
   const numeric = head.map(
     (_, column) =>
       column > 0 &&
       rows.every((row) => typeof row[column] === 'number' || row[column] === undefined),
   );
-  const drawn = new CliTable({
-    head: head.map((name) => style.bold(name)),
-    colAligns: numeric.map((right) => (right && rows.length > 0 ? 'right' : 'left')),
-    style: { head: [], border: [], compact: true, 'padding-left': 0, 'padding-right': 1 },
-    chars: PLAIN,
-  });
-  drawn.push(...rows.map((row) => row.map(show)));
-  return drawn
-    .toString()
-    .split('\n')
-    .map((line: string) => line.trimEnd())
-    .filter((line: string) => line !== '')
+  const cells = [head.map((name) => style.bold(name)), ...rows.map((row) => row.map(show))];
+  const widths = head.map((_, column) =>
+    cells.reduce((width, row) => Math.max(width, stringWidth(row[column] ?? '')), 0),
+  );
+  const padded = (text: string, column: number): string => {
+    const padding = ' '.repeat(Math.max(0, (widths[column] ?? 0) - stringWidth(text)));
+    return numeric[column] === true && rows.length > 0 ? padding + text : text + padding;
+  };
+  return cells
+    .map((row) => row.map(padded).join('  ').trimEnd())
+    .filter((line) => line !== '')
     .join('\n');
 }
 
 const show = (cell: TableCell): string =>
   cell === undefined || cell === null ? '-' : escapeControlsExceptColours(String(cell));
-
-/** The border characters for cli-table3 that give a table without borders, which is easy to copy and parse. */
-const PLAIN = {
-  top: '',
-  'top-mid': '',
-  'top-left': '',
-  'top-right': '',
-  bottom: '',
-  'bottom-mid': '',
-  'bottom-left': '',
-  'bottom-right': '',
-  left: '',
-  'left-mid': '',
-  mid: '',
-  'mid-mid': '',
-  right: '',
-  'right-mid': '',
-  middle: ' ',
-};

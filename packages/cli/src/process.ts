@@ -61,12 +61,12 @@ export async function main(): Promise<void> {
 }
 
 /**
- * Loads the modules of every command.
+ * Loads the modules of these commands. Without `names` it loads all, and the broker too.
  *
  * @public Called by bin/launch.cjs, for the code cache.
  */
-export async function loadAllCommands(): Promise<void> {
-  await loadCommands();
+export async function loadAllCommands(names?: readonly string[]): Promise<void> {
+  await loadCommands(names);
   await import('@relevo/client');
-  await import('@relevo/server/main');
+  if (names === undefined) await import('@relevo/server/main');
 }

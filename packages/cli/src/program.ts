@@ -200,8 +200,10 @@ async function programWith(
 export const programWithAllCommands = (host: ProcessHost): Promise<Command> =>
   programWith(host, Object.keys(COMMANDS));
 
-export async function loadCommands(): Promise<void> {
-  for (const { load } of Object.values(COMMANDS)) await load();
+export async function loadCommands(
+  names: readonly string[] = Object.keys(COMMANDS),
+): Promise<void> {
+  for (const name of names) await COMMANDS[name]?.load();
 }
 
 /** The command in `argv`: the first word that is not an option; for `help COMMAND` the second. */

@@ -2,10 +2,9 @@
 
 export { durationText } from '@relevo/base/quantities';
 
-const grouped = new Intl.NumberFormat('en-US', { maximumFractionDigits: 0 });
-
-/** 1234567 → "1,234,567" */
-export const formatCount = (value: number): string => grouped.format(value);
+/** 1234567 → "1,234,567". `Intl` would add 30 ms to the start of each command. */
+export const formatCount = (value: number): string =>
+  value.toFixed(0).replaceAll(/\B(?=(\d{3})+$)/g, ',');
 
 /** Uses decimal units: 1234567 → "1.2 MB" */
 export function bytesText(value: number): string {
