@@ -114,6 +114,24 @@ test('a search returns exactly what a plain filter over the parsed records retur
   );
 });
 
+test('a search counts the records that it passes over, up to the match at which it stops', async () => {
+  await fill(
+    'sparse',
+    numbers(300).map((n) => ({ key: `k${n % 100}`, value: n % 100 === 40 ? 'needle' : 'hay' })),
+  );
+  for (const filter of [{ text: 'needle' }, { key: 'k40' }]) {
+    const search = (more) =>
+      api.ok('POST /v1/topics/sparse/search', { ...filter, limit: 2, ...more });
+    const first = await search({});
+    const second = await search({ cursor: first.cursor });
+    expect([places(first.records), places(second.records)]).toEqual([['0/140', '0/40'], ['0/240']]);
+    expect([first.scannedRecords, second.scannedRecords]).toEqual([
+      first.covered[0].to,
+      300 - first.covered[0].to,
+    ]);
+  }
+});
+
 test('pages go back in time across uneven partitions, also through large records', async () => {
   const records = numbers(120).map((n) => ({
     key: String(n),

@@ -3,16 +3,20 @@ import { Buffer } from 'node:buffer';
 import { bytesEqual, utf8Decode, utf8Encode } from '@relevo/base/bytes';
 import { guessTypedKey, typedKeyOf } from '@relevo/domain/typed-key';
 import type { SearchFilter } from '@relevo/node/peers/calls/search';
+import type { RecordCursor } from '@relevo/record/records';
+import type { RecordTest } from '@relevo/services/relay/decoded-batches';
 import { unquoteJsonString } from '../stateless/record-codec.ts';
 import type { DecodedKeyOrValue, SchemaDecodedRecord } from '../stateless/record-codec.ts';
 import { jsonFieldEquals } from './field-filter.ts';
 import type { RecordScanVisitor } from './throttled-partition-scanner.ts';
 
 const BACKSLASH = 0x5c;
-const QUOTE_OR_ESCAPE = /"|\\(?:u[\da-fA-F]{4}|["\\/bfnrt])/g;
+const ESCAPE = /\\(?:u[\da-fA-F]{4}|["\\/bfnrt])/g;
+/** The characters that JSON can write with an escape other than `\u`. */
+const SHORTLY_ESCAPED = /["\\/\b\f\n\r\t]/;
 const INTEGER_OR_UUID = /^(-?\d{1,19}|[\da-f-]{36})$/;
 
-export interface RecordMatcher extends Pick<RecordScanVisitor, 'guard'> {
+export interface RecordMatcher extends Pick<RecordScanVisitor, 'guard' | 'isCandidate'> {
   /** Whether the record matches. If the filter fails on it, returns a string that says why. */
   readonly matches: (record: SchemaDecodedRecord) => boolean | string;
 }
@@ -34,6 +38,7 @@ export async function compileSearchFilter(filter: SearchFilter): Promise<RecordM
   };
   return {
     guard: expression?.guard,
+    isCandidate: candidateTest(filter),
     matches: (record) =>
       record.timestampMs >= sinceMs &&
       record.timestampMs < beforeMs &&
@@ -77,14 +82,40 @@ function containing(text: string | undefined, ignoreCase: boolean): Test {
       );
     };
   }
-  const wanted = Buffer.from(text);
-  return (bytes) => {
-    if (bytes === undefined) return false;
-    const stored = Buffer.from(bytes.buffer, bytes.byteOffset, bytes.length);
-    return (
-      stored.includes(wanted) ||
-      (stored.includes(BACKSLASH) && unescaped(stored.toString()).includes(text))
-    );
+  const [wanted, escape] = [Buffer.from(text), escapeIn(text)];
+  return (bytes) =>
+    bytes !== undefined &&
+    (includes(bytes, wanted) ||
+      (includes(bytes, escape) && unescaped(utf8Decode(bytes)).includes(text)));
+}
+
+/** What the stored form of `text` contains if JSON has escaped any of its characters. */
+const escapeIn = (text: string): Buffer => Buffer.from(SHORTLY_ESCAPED.test(text) ? '\\' : '\\u');
+
+const includes = (bytes: Uint8Array, wanted: Buffer): boolean => asBuffer(bytes).includes(wanted);
+const asBuffer = ({ buffer, byteOffset, length }: Uint8Array): Buffer =>
+  Buffer.from(buffer, byteOffset, length);
+
+/** Rules out the stored records that cannot match `key` or `text`, before they are taken from their batch. */
+function candidateTest({ key, text, ignoreCase }: SearchFilter): RecordTest | undefined {
+  const wanted = key ?? (ignoreCase ? undefined : text);
+  if (wanted === undefined) return undefined;
+  const [hasWanted, hasEscape] = [inRecord(Buffer.from(wanted)), inRecord(escapeIn(wanted))];
+  const isTypedKey = key === undefined ? typedKeyContaining(text) : equalTo(key);
+  const mayBeTyped = /^[\da-f-]+$/i.test(wanted);
+  return (cursor) =>
+    hasWanted(cursor) || hasEscape(cursor) || (mayBeTyped && isTypedKey(cursor.key ?? undefined));
+}
+
+/** Whether `wanted` begins in the cursor's record. One search up to the next hit answers for all records before that. */
+function inRecord(wanted: Buffer): RecordTest {
+  let searched: RecordCursor | undefined;
+  let hit = -1;
+  return (cursor) => {
+    if (cursor !== searched || (hit >= 0 && hit < cursor.start))
+      hit = asBuffer(cursor.bytes).indexOf(wanted, cursor.start);
+    searched = cursor;
+    return hit >= 0 && hit < cursor.end;
   };
 }
 
@@ -103,9 +134,10 @@ const folded = (text: string): string => text.toLowerCase().replaceAll('ς', 'σ
 /** Decodes JSON escapes such as `\u00e9` inside double-quoted strings. The text as a whole need not be JSON. */
 function unescaped(text: string): string {
   let isQuoted = false;
-  return text.replace(QUOTE_OR_ESCAPE, (token) => {
-    if (token === '"') isQuoted = !isQuoted;
-    else if (isQuoted) return JSON.parse(`"${token}"`) as string;
-    return token;
+  let quote = text.indexOf('"');
+  return text.replace(ESCAPE, (escape, at: number) => {
+    for (; quote >= 0 && quote < at; quote = text.indexOf('"', quote + 1)) isQuoted = !isQuoted;
+    if (quote === at + 1) quote = text.indexOf('"', quote + 1);
+    return isQuoted ? (JSON.parse(`"${escape}"`) as string) : escape;
   });
 }

@@ -160,7 +160,11 @@ export class RecordSearch {
       decodeAs &&
       ((records, ms) =>
         recordCodec.decode(decodeAs, records, { topic, decode: true, budgetMs: ms }));
-    const { matches, guard } = await scanner.throttled(() => compileSearchFilter(filter));
+    const { matches, guard, ...matcher } = await scanner.throttled(() =>
+      compileSearchFilter(filter),
+    );
+    // A filter sees records after they are decoded, so their stored bytes say nothing.
+    const isCandidate = prepare ? undefined : matcher.isCandidate;
     const untilMs = clock.monotonicMs() + budgetMs;
     const found = { ...nothingIn([]), decodeErrors: 0 };
     let bytes = 0;
@@ -180,10 +184,11 @@ export class RecordSearch {
     };
     const onSkipped = (parts: readonly SearchSkippedOffsetRange[]): void =>
       void found.skipped.push(...parts);
+    const onPassedOver = (count: number): void => void (found.scannedRecords += count);
     for (const range of covered) {
       const scan = { ...range, topicId, bytes: 0 };
       const shouldContinue = await scanner
-        .scan(scan, { untilMs, visit, prepare, guard, onSkipped })
+        .scan(scan, { untilMs, visit, isCandidate, onPassedOver, prepare, guard, onSkipped })
         .catch(async (error: unknown) => {
           if (!(error instanceof ApiError) || error.code === 'INVALID_REQUEST') throw error;
           scan.error = errorMessageOf(error);

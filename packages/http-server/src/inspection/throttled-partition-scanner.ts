@@ -16,7 +16,7 @@ import type { ReadIsolation } from '@relevo/services/core/fetch-request-handler'
 import type { ProduceRequestHandler } from '@relevo/services/core/produce-request-handler';
 import type { PartitionAddress } from '@relevo/services/core/topic-metadata-service';
 import { BatchDecoder } from '@relevo/services/relay/decoded-batches';
-import type { BatchDecoderDeps } from '@relevo/services/relay/decoded-batches';
+import type { BatchDecoderDeps, RecordTest } from '@relevo/services/relay/decoded-batches';
 import { mergeSkippedRanges, skippedRange } from '../stateless/skipped.ts';
 
 const READ_BYTES = 512 * 1024;
@@ -51,6 +51,9 @@ export interface RecordScanVisitor {
   readonly untilMs: number;
   /** Called for each record. Returns false to stop the scan after this record. */
   readonly visit: (record: ConsumedRecord) => boolean;
+  /** Only the records that pass are visited. `onPassedOver` is told how many others the scan has passed. */
+  readonly isCandidate?: RecordTest | undefined;
+  readonly onPassedOver?: (count: number) => void;
   readonly onSkipped?: (parts: readonly SearchSkippedOffsetRange[]) => void;
   /**
    * An optional hook that converts records, for example by schema decoding, before the scan visits
@@ -141,8 +144,12 @@ export class ThrottledPartitionScanner {
     return fetched;
   }
 
-  async #decodeNext(scan: PartitionScanRange, fetched: FetchedBatches): Promise<Decoded> {
-    const decoded = await this.decode(fetched, scan.to, scan.end);
+  async #decodeNext(
+    scan: PartitionScanRange,
+    fetched: FetchedBatches,
+    isWanted?: RecordTest,
+  ): Promise<Decoded> {
+    const decoded = await this.decode(fetched, scan.to, scan.end, isWanted);
     if (decoded.next !== scan.to) return decoded;
     throw new ApiError(
       'LEADER_NOT_AVAILABLE',
@@ -154,8 +161,15 @@ export class ThrottledPartitionScanner {
    * Decodes the records from the offset `from` on. Offset ranges of aborted transactions below
    * `end` are returned as `skipped`. Rejects if the first batch is corrupt.
    */
-  async decode(fetched: FetchedBatches, from: number, end: number = Infinity): Promise<Decoded> {
-    const { batches, damage } = await this.#decoder.decode(fetched, from);
+  async decode(
+    fetched: FetchedBatches,
+    from: number,
+    end: number = Infinity,
+    isWanted?: RecordTest,
+  ): Promise<Decoded> {
+    const { batches, damage } = await (isWanted
+      ? this.#decoder.decodeOnly(fetched, from, isWanted)
+      : this.#decoder.decode(fetched, from));
     if (batches.length === 0 && damage !== undefined)
       throw new ApiError(
         damage.wireCode,
@@ -187,10 +201,8 @@ export class ThrottledPartitionScanner {
     );
   }
 
-  async #step(
-    scan: PartitionScanRange,
-    { untilMs, visit, onSkipped, prepare, guard = (slice) => slice() }: RecordScanVisitor,
-  ): Promise<boolean> {
+  async #step(scan: PartitionScanRange, visitor: RecordScanVisitor): Promise<boolean> {
+    const { untilMs, visit, isCandidate, onSkipped, prepare, guard = (slice) => slice() } = visitor;
     const { clock } = this.#deps;
     // Scans pause after each read to limit their CPU use. Cap that pause by the size of the read: a
     // small read that took long was only waiting for the leader.
@@ -198,7 +210,12 @@ export class ThrottledPartitionScanner {
       () => this.#readNext(scan),
       ({ batches }) => Math.min(1, batches.length / READ_BYTES),
     );
-    const { records, next, skipped } = await this.throttled(() => this.#decodeNext(scan, fetched));
+    const passedOver: number[] = [];
+    const isWanted: RecordTest | undefined =
+      isCandidate && ((cursor) => isCandidate(cursor) || !passedOver.push(cursor.offset));
+    const { records, next, skipped } = await this.throttled(() =>
+      this.#decodeNext(scan, fetched, isWanted),
+    );
     onSkipped?.(skipped);
     let at = 0;
     let shouldContinue = true;
@@ -224,6 +241,7 @@ export class ThrottledPartitionScanner {
       scan.to = Math.min(scan.end, records[at]?.offset ?? next);
       shouldContinue &&= clock.monotonicMs() < untilMs;
     } while (shouldContinue && at < records.length);
+    visitor.onPassedOver?.(passedOver.findLastIndex((offset) => offset < scan.to) + 1);
     return shouldContinue;
   }
 

@@ -39,6 +39,7 @@ export interface DecodedBatches {
 
 /** Records decoded per event-loop turn: a small batch may decompress to a million records. */
 export const DECODED_RECORDS_PER_TURN = 2_000;
+const NO_HEADERS: ConsumedRecord['headers'] = [];
 const SKIPPED_PER_TURN = 30_000;
 /** Decoding of a fetch response stops once the decoded batches reach this many bytes. */
 const EXPANDED_BYTES_AIM = 8 * 1024 * 1024;
@@ -66,6 +67,9 @@ export function estimateDecodedBytes({ batches }: FetchedBatches): number {
   }
   return Math.min(EXPANDED_BYTES_AIM, (batches.length * OBJECT_BYTES) / ENCODED_BYTES_MIN);
 }
+
+/** Looks at the current record of a batch. */
+export type RecordTest = (cursor: RecordCursor) => boolean;
 
 export interface BatchDecoderDeps {
   readonly timers: Timers;
@@ -104,10 +108,20 @@ export class BatchDecoder {
     return result;
   }
 
-  async #decode(fetched: FetchedBatches, from: number, room: number): Promise<DecodedBatches> {
+  /** Like `decode`, but leaves out the records that fail the test. They cost much less. */
+  decodeOnly(fetched: FetchedBatches, from: number, isWanted: RecordTest): Promise<DecodedBatches> {
+    return this.#decode(fetched, from, EXPANDED_BYTES_AIM, isWanted);
+  }
+
+  async #decode(
+    fetched: FetchedBatches,
+    from: number,
+    room: number,
+    isWanted?: RecordTest,
+  ): Promise<DecodedBatches> {
     const { partition, aborted, batches: bytes } = fetched;
     const batches: DecodedBatch[] = [];
-    const progress = { partition, from, room, memoryBytes: 0 };
+    const progress = { partition, from, room, isWanted, memoryBytes: 0 };
     const filter = new ReadBatchFilter(aborted);
     let damage: BatchError | undefined;
     let after: number | undefined;
@@ -123,7 +137,7 @@ export class BatchDecoder {
         const { nextOffset, partitionLeaderEpoch: leaderEpoch } = header;
         batches.push(
           filter.isVisible(header)
-            ? await this.#batch(bytes.subarray(at), header, progress)
+            ? await this.#batch(bytes.subarray(at, at + header.sizeInBytes), header, progress)
             : { nextOffset, leaderEpoch, records: [], isAborted: !header.isControl },
         );
         after = undefined;
@@ -145,6 +159,7 @@ export class BatchDecoder {
     progress: {
       readonly partition: number;
       readonly from: number;
+      readonly isWanted: RecordTest | undefined;
       room: number;
       memoryBytes: number;
     },
@@ -163,6 +178,10 @@ export class BatchDecoder {
           await nextTurn(timers);
         if (isSkipped) continue;
         if (progress.room <= 0) return { nextOffset: cursor.offset, leaderEpoch, records };
+        if (progress.isWanted?.(cursor) === false) {
+          progress.room -= cursor.end - cursor.start;
+          continue;
+        }
         const record = consumedRecordAtBatchCursor(cursor, origin);
         const size = maxEncodedRecordBytes(record);
         const objectBytes = OBJECT_BYTES * (1 + record.headers.length);
@@ -203,6 +222,9 @@ export function consumedRecordAtBatchCursor(
     timestampMs: cursor.timestamp,
     key: cursor.key ?? undefined,
     value: cursor.value ?? undefined,
-    headers: headers.map(([name, of]) => ({ key: name, value: of ?? undefined })),
+    headers:
+      headers.length === 0
+        ? NO_HEADERS
+        : headers.map(([name, of]) => ({ key: name, value: of ?? undefined })),
   };
 }
