@@ -1,4 +1,5 @@
 /** Works on JSON as text, because JSON.parse would round 9007199254740993, and turn 1.10 into 1.1. */
+import { assert } from '@relevo/base/assert';
 import { JSON_VALUES_MAX, JSON_NESTING_MAX } from './limits.ts';
 
 /** Calls `see` for each of `{}[]:,` outside strings, with its nesting depth: 1 for the outermost brackets. */
@@ -68,18 +69,36 @@ const significantDigits = (number: string): string | undefined =>
 
 /** Valid JSON that `stringifyWithRawJson` copies as it is. */
 export class RawJson {
-  readonly text: string;
+  /** All that JSON.stringify sees. No string can pass for the result, because its quotes would be escaped. */
+  readonly rawJsonGoesHere = 0;
+  readonly #text: string;
 
   constructor(text: string) {
-    this.text = text;
+    this.#text = text;
+  }
+
+  get text(): string {
+    return this.#text;
   }
 }
 
-/** JSON.stringify for plain data. JSON.rawJSON would not do, because it takes no objects or arrays. */
+const PLACEHOLDER = JSON.stringify(new RawJson(''));
+
+/**
+ * JSON.stringify for plain data. JSON.rawJSON would not do, because it takes no objects or arrays. With `toJSON`
+ * or a replacer, V8 would take three times as long.
+ */
 export function stringifyWithRawJson(value: unknown): string {
-  if (typeof value !== 'object' || value === null) return JSON.stringify(value);
-  if (value instanceof RawJson) return value.text;
-  if (Array.isArray(value)) return `[${value.map(stringifyWithRawJson).join()}]`;
-  const members = Object.entries(value).filter(([, member]) => member !== undefined);
-  return `{${members.map(([name, member]) => `${JSON.stringify(name)}:${stringifyWithRawJson(member)}`).join()}}`;
+  const texts: string[] = [];
+  collectRawJson(value, texts);
+  const parts = JSON.stringify(value).split(PLACEHOLDER);
+  assert(parts.length === texts.length + 1, 'each placeholder stands for raw JSON');
+  return parts.reduce((json, part, at) => json + texts[at - 1] + part);
+}
+
+function collectRawJson(value: unknown, texts: string[]): void {
+  if (typeof value !== 'object' || value === null) return;
+  if (value instanceof RawJson) texts.push(value.text);
+  else if (Array.isArray(value)) for (const item of value) collectRawJson(item, texts);
+  else for (const name in value) collectRawJson(value[name as keyof object], texts);
 }

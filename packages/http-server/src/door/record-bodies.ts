@@ -4,12 +4,8 @@ import { utf8Encode } from '@relevo/base/bytes';
 import type { Timers } from '@relevo/base/ports';
 import { nextTurn } from '@relevo/base/sleep';
 import type { ApiRecord, ValidatedHttpRouteInput } from '@relevo/http-api/api';
-import {
-  RawJson,
-  whyJsonTooComplex,
-  lazyRawJsonMembers,
-  losesPrecision,
-} from '@relevo/http-api/json-text';
+import { isJson } from '@relevo/http-api/json-check';
+import { RawJson, lazyRawJsonMembers, losesPrecision } from '@relevo/http-api/json-text';
 import {
   RECORD_HEADERS_PER_REQUEST_MAX,
   HTTP_RECORDS_PER_REQUEST_MAX,
@@ -258,8 +254,8 @@ export function toApiRecord(
     values === 'json' &&
     valueEncoding === undefined &&
     text !== null &&
-    isJsonExceptStringOrNull(text) &&
-    !losesPrecision(text)
+    record.value !== undefined &&
+    isShownAsJson(text, record.value)
       ? new RawJson(text)
       : text;
   const headers = record.headers.map((header) => ({ key: header.key, ...asText(header.value) }));
@@ -301,28 +297,21 @@ function asText(
   isBinary = false,
 ): Omit<ApiRecord['headers'][number], 'key'> {
   if (bytes === undefined) return { value: null };
-  return !isBinary && isUtf8(bytes)
-    ? { value: view(bytes).toString() }
+  const text = isBinary ? undefined : view(bytes).toString();
+  // Decoding replaces what is not UTF-8, so only then must the bytes be checked.
+  return text !== undefined && (!text.includes('\ufffd') || isUtf8(bytes))
+    ? { value: text }
     : { value: view(bytes).toString('base64'), valueEncoding: 'base64' };
 }
 
 /**
- * Whether the text is a JSON object, array, number or boolean. A JSON string or null does not
- * count: embedded in a response, it would look like plain text or a tombstone.
+ * Whether the text is a JSON object, array or boolean, or a number that no parser rounds. A JSON string or null
+ * does not count: embedded in a response, it would look like plain text or a tombstone.
  */
-export function isJsonExceptStringOrNull(text: string): boolean {
-  if (
-    !/^\s*([[{]|(-?\d[\d.eE+-]*|true|false)$)/.test(text) ||
-    whyJsonTooComplex(text) !== undefined
-  )
-    return false;
-  try {
-    JSON.parse(text);
-    return true;
-  } catch {
-    return false;
-  }
-}
+const isShownAsJson = (text: string, bytes: Uint8Array): boolean =>
+  (/^\s*[[{]/.test(text) ||
+    (/^\s*(-?\d[\d.eE+-]*|true|false)$/.test(text) && !losesPrecision(text))) &&
+  isJson(bytes);
 
 const view = (bytes: Uint8Array): Buffer =>
-  Buffer.from(bytes.buffer, bytes.byteOffset, bytes.length);
+  bytes instanceof Buffer ? bytes : Buffer.from(bytes.buffer, bytes.byteOffset, bytes.length);

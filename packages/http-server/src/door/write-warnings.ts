@@ -3,9 +3,10 @@ import { isUtf8 } from 'node:buffer';
 import type { TopicSettings } from '@relevo/controller/settings/topic-config';
 import { NO_TIMESTAMP } from '@relevo/record/batch-header';
 import type { RecordToProduce } from '@relevo/services/relay/records';
+import { utf8Encode } from '@relevo/base/bytes';
+import { isJson } from '@relevo/http-api/json-check';
 import { charsetFromByteOrderMark } from './bodies.ts';
 import { sniffContentCoding } from './content-codings.ts';
-import { isJsonExceptStringOrNull } from './record-bodies.ts';
 import type { HttpSubmittedRecord } from './record-bodies.ts';
 
 /** Only the beginning of a value is examined, so that large writes stay fast. */
@@ -82,7 +83,7 @@ function doubtAboutText(text: string, bytes: number): string | undefined {
   if (
     bytes <= EXAMINED_BYTES &&
     /^[\s'[]*\{\s*(["'“]|\w+\s*:)/.test(text) &&
-    !isJsonExceptStringOrNull(text)
+    !isJson(utf8Encode(text))
   )
     return 'begins like JSON and is not valid JSON, so it is read back as text: check its quotes, commas and brackets';
   return undefined;
