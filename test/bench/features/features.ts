@@ -46,7 +46,7 @@ async function start(root: string, kafkaClient: string) {
   const cluster = await TestCluster.start({
     cli,
     listeners: ['mqtt', 'kafka'],
-    settings: { ...LONG_TIMEOUTS, 'http.api': true },
+    settings: { ...LONG_TIMEOUTS, 'http.api': true, 'group.initial.rebalance.delay.ms': 0 },
     settingsOf: (id, at) => ({
       'listener.mqtt': at(id, 'mqtt'),
       'listener.kafka': at(id, 'kafka'),

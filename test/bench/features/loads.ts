@@ -26,7 +26,7 @@ export const LOADS = {
   ...sizes('write', 'write', 20_000, 2000),
   ...sizes('read', 'read', 100_000, 4000, { countOf: { mqtt: 4000 } }),
   ...sizes('groups', 'groups', 100_000, 4000),
-  ...sizes('jobs', 'jobs', 10_000, 2000, { countOf: { http: 1000 } }),
+  ...sizes('jobs', 'jobs', 10_000, 2000, { countOf: { http: 2000 } }),
   'transactions, singly': { feature: 'transactions', count: 60, ...single },
   ...sizes('transactions', 'transactions', 10_000, 600),
   ...sizes('typed write', 'typedWrite', 20_000, 1000),
@@ -74,7 +74,7 @@ export class Topics {
     }));
   }
 
-  #write(count: number, size: string, recordOf: (order: any) => any) {
+  #write(count: number, size: string, recordOf: (order) => object) {
     const producer = this.#relevo.producer();
     return inCalls(ordersOf(count, size), 2000, (some) => producer.send(some.map(recordOf)));
   }
@@ -115,7 +115,9 @@ export class Topics {
     await each(names(200, 'group'), (group) =>
       admin.resetGroupOffsets({ group, topics: [{ topic }], to: 'earliest', execute: true }),
     );
-    await each(names(50, 'queue'), (queue) => admin.queues.create(queue, { topics: [topic] }));
+    await each(names(50, 'queue'), (group) =>
+      counting(this.#relevo.queue({ group, topics: [topic] }), 1),
+    );
     return topic;
   }
 }

@@ -441,6 +441,28 @@ describe('queues', () => {
     for (const { status } of await Promise.all(mistakes)) expect(status).toBe(400);
   });
 
+  test('many jobs are accepted at once, but for those whose lock has ended', async () => {
+    await filled('parcels', 2, 20);
+    const jobs = [];
+    await until('all jobs', async () => {
+      const taken = await api.ok('POST /v1/queues/packer/take', {
+        topic: 'parcels',
+        limit: 20,
+        waitMs: 5000,
+      });
+      return jobs.push(...taken.jobs) === 20;
+    });
+    const { token } = jobs[3];
+    await api.ok('POST /v1/queues/packer/release', { token, delayMs: 0 });
+    const tokens = [...jobs, jobs[5]].map((job) => job.token).toReversed();
+    expect(await api.ok('POST /v1/queues/packer/accept-all', { tokens })).toEqual({
+      refused: [
+        { token, code: 'INVALID_RECORD_STATE', detail: expect.any(String), retriable: false },
+      ],
+    });
+    expect((await api.ok('GET /v1/queues/packer')).backlog.unfinished).toBe(1);
+  });
+
   test('a job is extended, released, rejected, traced, and sent back once', async () => {
     await filled('mails', 1, 3);
     await filled('failed', 2, 0);

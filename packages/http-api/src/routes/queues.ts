@@ -27,6 +27,8 @@ import {
 import type { Route } from '../route.ts';
 import { unansweredBrokersSchema, consumerHealthReportSchema } from './groups.ts';
 
+const JOBS_PER_TAKE_MAX = 1_000;
+
 const held = {
   queue: resourceNameSchema,
   token: stringSchema.describe('From the job. It works on any broker.'),
@@ -99,7 +101,7 @@ export const QUEUE_ROUTES = {
     input: z.strictObject({
       queue: resourceNameSchema,
       topic: resourceNameSchema,
-      limit: z.int().min(1).max(1_000).default(1),
+      limit: z.int().min(1).max(JOBS_PER_TAKE_MAX).default(1),
       waitMs: longPollWaitMsSchema,
       values: valueEncodingSchema,
       decode: decodeFlagSchema,
@@ -132,6 +134,27 @@ export const QUEUE_ROUTES = {
     summary: 'The job is done',
     input: z.strictObject({ ...held, result: stored }),
     output: emptyObjectSchema,
+  },
+  acceptJobs: {
+    method: 'POST',
+    path: '/v1/queues/{queue}/accept-all',
+    summary: 'These jobs are done. Each is accepted or refused by itself',
+    input: z.strictObject({
+      queue: held.queue,
+      tokens: z.array(held.token).max(JOBS_PER_TAKE_MAX),
+    }),
+    output: z.object({
+      refused: z
+        .array(
+          z.object({
+            token: stringSchema,
+            code: stringSchema,
+            detail: stringSchema,
+            retriable: z.boolean(),
+          }),
+        )
+        .describe('The jobs for which `accept` would have failed, each with that error.'),
+    }),
   },
   releaseJob: {
     method: 'POST',

@@ -45,6 +45,7 @@ const IDLE_MS = 5_000;
  */
 const WAIT_MS = 2_000;
 const RETRY_MS = 50;
+const ACCEPT: JobAction = { case: 'accept', value: { result: undefined } };
 
 export type JobTakeRequest = GroupTopicRef &
   Pick<RecordPageRequest, 'limit' | 'waitMs' | 'signal' | 'reservation' | 'decode'>;
@@ -139,14 +140,15 @@ export class HttpQueueWorker {
   }
 
   /**
-   * Acknowledges one job, and resolves when that is replicated. After REQUEST_TIMED_OUT the outcome
-   * is unknown.
+   * Acknowledges one job, or all up to `lastOffset`, and resolves when that is replicated. After
+   * REQUEST_TIMED_OUT the outcome is unknown.
    */
   async acknowledge(
     caller: Caller,
     group: string,
     { member, offset, ...at }: JobLock,
     given: JobAction,
+    lastOffset: number = offset,
   ): Promise<void> {
     const { access, image, topics, sharesOfLeaders } = this.#deps;
     access.check(caller, 'takeJobs', 'group', group);
@@ -154,7 +156,7 @@ export class HttpQueueWorker {
     const refusal = await new Promise<Refusal | undefined>((done) => {
       if ('code' in action) return done(action);
       const acknowledgements = [
-        { firstOffset: offset, lastOffset: offset, ...toShareAcknowledgement(action) },
+        { firstOffset: offset, lastOffset, ...toShareAcknowledgement(action) },
       ];
       return sharesOfLeaders.acknowledge({ caller, group, member, at, acknowledgements }, done);
     });
@@ -162,6 +164,28 @@ export class HttpQueueWorker {
     const topic = image().topicsById.get(at.topicId as Uuid)?.name;
     if (given.case === 'renew' && topic !== undefined)
       this.#trackPendingDelivery({ caller, group, member }, topic);
+  }
+
+  /** Accepts jobs, and returns the error of each that is refused. Neighbours share a call to their leader. */
+  async acceptAll(
+    caller: Caller,
+    group: string,
+    locks: readonly JobLock[],
+  ): Promise<(ApiError | undefined)[]> {
+    this.#deps.access.check(caller, 'takeJobs', 'group', group);
+    const errors = new Map<JobLock, ApiError>();
+    const accept = (first: JobLock, run: readonly JobLock[]): Promise<unknown> =>
+      this.acknowledge(caller, group, first, ACCEPT, run.at(-1)?.offset).catch(
+        async (error: unknown) => {
+          if (!(error instanceof ApiError)) throw error;
+          // A leader refuses a run as a whole, also if only one of its locks is lost.
+          if (error.code === 'INVALID_RECORD_STATE' && run.length > 1)
+            await Promise.all(run.map((lock) => accept(lock, [lock])));
+          else for (const lock of run) errors.set(lock, error);
+        },
+      );
+    await Promise.all(runsOf(locks).map((run) => accept(run[0], run)));
+    return locks.map((lock) => errors.get(lock));
   }
 
   /** Returns the warnings about a queue's settings, given the topics that clients of this broker take jobs from. */
@@ -317,4 +341,18 @@ export class HttpQueueWorker {
   #newName({ protocol }: Caller): string {
     return `${protocol}-${uuidFromBytes(this.#deps.random.bytes(16))}`;
   }
+}
+
+/** Splits locks into runs of consecutive offsets that one take has in one partition. */
+function runsOf(locks: readonly JobLock[]): [JobLock, ...JobLock[]][] {
+  const runs: [JobLock, ...JobLock[]][] = [];
+  const takes = Map.groupBy(locks, (lock) => `${lock.member} ${lock.topicId} ${lock.partition}`);
+  for (const taken of takes.values())
+    taken
+      .sort((a, b) => a.offset - b.offset)
+      .forEach((lock, at) => {
+        if (taken[at - 1]?.offset === lock.offset - 1) runs.at(-1)?.push(lock);
+        else runs.push([lock]);
+      });
+  return runs;
 }

@@ -64,7 +64,7 @@ export async function connect({ root, bootstrap }) {
         return jobs.length;
       });
     },
-    listTopics: listing('Admin', 'describeTopics'),
+    listTopics: listing('Metadata', 'getMetadata'),
     listGroups: listing('GroupAdmin', 'listGroups'),
     listQueues: listing('QueueAdmin', 'listQueues'),
   };

@@ -1,6 +1,6 @@
 import { inCalls, untilCounted } from '../orders.mjs';
 
-export function connect({ http }) {
+export async function connect({ http }) {
   async function ask(path, body) {
     const request = body && {
       method: 'POST',
@@ -11,6 +11,7 @@ export function connect({ http }) {
     if (!response.ok) throw new Error(`${path}: ${await response.text()}`);
     return response.json();
   }
+  const { paths } = await ask('openapi.json');
   const write =
     (query) =>
     ({ topic, orders, perCall }) =>
@@ -46,7 +47,10 @@ export function connect({ http }) {
     jobs: ({ topic, group, count }) =>
       untilCounted(count, async () => {
         const { jobs } = await ask(`queues/${group}/take`, { topic, limit: 100, waitMs: 1000 });
-        await Promise.all(jobs.map(({ token }) => ask(`queues/${group}/accept`, { token })));
+        const tokens = jobs.map(({ token }) => token);
+        if ('/v1/queues/{queue}/accept-all' in paths)
+          await ask(`queues/${group}/accept-all`, { tokens });
+        else await Promise.all(tokens.map((token) => ask(`queues/${group}/accept`, { token })));
         return jobs.length;
       }),
     typedWrite: write('?encode=true'),

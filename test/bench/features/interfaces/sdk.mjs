@@ -20,7 +20,7 @@ export async function connect({ root, bootstrap }) {
       const queue = relevo.queue({ group, topics: [topic] });
       let done = 0;
       await new Promise((resolve, reject) => {
-        const handler = () => void (++done === count && resolve());
+        const handler = () => ++done === count && resolve();
         queue.run({ concurrency: 100, handler }).catch(reject);
       });
       await queue.close();

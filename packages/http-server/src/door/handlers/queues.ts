@@ -20,7 +20,7 @@ import { readRecordsAtOffsets } from '../../inspection/job-records.ts';
 import { gapText, type ListedJob } from '../../inspection/queue-inspector.ts';
 import { settingValuesAsText } from '../call.ts';
 import type { HttpRequestContext, RouteHandlers, HttpApiServerDeps } from '../call.ts';
-import { invalidRequestError } from '../problems.ts';
+import { invalidRequestError, toProblemDetails } from '../problems.ts';
 import { toApiRecord } from '../record-bodies.ts';
 import { JOB_LOCK_TOKEN } from '../tokens.ts';
 
@@ -70,6 +70,16 @@ export function queueHttpRouteHandlers(
       acknowledge(job, call, { case: 'renew', value: { progress: bytesOf(progress) } }),
     acceptJob: ({ result, ...job }, call) =>
       acknowledge(job, call, { case: 'accept', value: { result: bytesOf(result) } }),
+    acceptJobs: async ({ queue, tokens }, { caller }) => {
+      const distinct = [...new Set(tokens)];
+      const locks = distinct.map((token) => JOB_LOCK_TOKEN.read(token));
+      const errors = await jobTakes.acceptAll(caller, queue, locks);
+      return {
+        refused: distinct.flatMap((token, at) =>
+          errors[at] ? { token, ...toProblemDetails(errors[at], deps.logger) } : [],
+        ),
+      };
+    },
     releaseJob: ({ error, delayMs, ...job }, call) =>
       acknowledge(job, call, { case: 'release', value: { error, delayMs } }),
     rejectJob: ({ reason, ...job }, call) =>
