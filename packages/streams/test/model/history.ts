@@ -60,6 +60,12 @@ export function randomHistory(
     write(topic, key, hasDisorder && random.chance(0.5) ? -below(random, GRACE_MS + 1) : 0);
     owed.set(partition, (owed.get(partition) ?? 0) - 1);
   }
+  // If wrong timestamps outnumber the right ones after them, a backlog cannot tell which are which.
+  for (const { topic, key } of history.filter(({ value }) => value.isAhead)) {
+    const partition = `${topic}-${partitionForKey(key, partitions)}`;
+    for (let left = owed.get(partition) ?? 0; left > 0; left--) write(topic, key, 0);
+    owed.delete(partition);
+  }
   return history;
 }
 
