@@ -102,6 +102,7 @@ function sample(
     transactionalId: 'payer',
     user: 'reader',
     password: 'other',
+    tokens: [token],
     token,
     execute: true,
 
