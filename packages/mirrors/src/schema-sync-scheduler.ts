@@ -136,6 +136,14 @@ export class SchemaSyncScheduler {
     await (this.#skipsWait ? this.next() : this.next().catch(() => undefined));
   }
 
+  /**
+   * How far even a copy that keeps up may be behind. At each sync it gets the records that it saw
+   * after the one before. Only the mirror's coordinator knows this.
+   */
+  get lagMs(): number {
+    return this.#skipsWait ? 0 : 2 * (this.#pauseMs + this.#lastTookMs);
+  }
+
   get #skipsWait(): boolean {
     return isOwnRegistry(this.#link.registry) && this.#deps.image().registrySize === 0;
   }

@@ -213,6 +213,7 @@ export class FailoverPointTracker {
   async #commitNewestReachedPoint(mirror: MirrorEntry): Promise<void> {
     const { selectsTopic } = this.#link;
     const { clock } = this.#deps;
+    const { lagMs } = this.#deps.schemas;
     if (this.#pending.length > PENDING_MAX) this.#pending = thinned(this.#pending);
     if (await this.#holdTopics(mirror)) return;
     const progress = await this.#deps.progress();
@@ -233,7 +234,7 @@ export class FailoverPointTracker {
       // because it has no group offsets for that topic.
       if (rejoined.some(({ name }) => !moment.asked.has(name))) return false;
       if (hasLostHistory(followed, (one) => isLostAt(moment, one))) return false;
-      const ageMs = clock.monotonicMs() - moment.readMs;
+      const ageMs = clock.monotonicMs() - moment.readMs - lagMs;
       const mayLeaveOut =
         moment.isExact && followed.some((one) => partOf(moment, one) && !lags(one, moment));
       const outside = new Set(
@@ -259,7 +260,7 @@ export class FailoverPointTracker {
       .filter((one) => isTopicStillMirrored(one) && !partOf(moment, one))
       .map(({ name, sourceTopicId }) => sourceTopicKey(name, sourceTopicId));
     const state = await this.#writer.write(joined(passed), lost);
-    const movesHolds = clock.monotonicMs() >= this.#outsideHeldMs + OUTSIDE_HOLD_MS;
+    const movesHolds = clock.monotonicMs() >= this.#outsideHeldMs + OUTSIDE_HOLD_MS + lagMs;
     if (movesHolds) this.#outsideHeldMs = clock.monotonicMs();
     const offsetsFor = (one: MirroredTopic): TopicFailoverPoint | undefined => {
       if (!isExact || !lags(one, moment)) return offsetsOf(moment, one, true);

@@ -6,7 +6,7 @@ import { isEmptyTopicFailoverPoint } from '@relevo/controller/mirrors/mirror-mom
 import type { MirroredTopic } from '@relevo/controller/parts/mirrors';
 import type { MirrorClusterProgress } from '../status.ts';
 
-/** How long a moment waits for a first copy that is about to catch up. */
+/** How long a moment waits for a first copy that is about to catch up, beyond the time that schemas take. */
 const WAIT_MS = 5_000;
 
 const isInside = ({ moment }: MirroredTopic): boolean =>
