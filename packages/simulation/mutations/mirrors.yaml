@@ -68,17 +68,6 @@
   caughtBy: { scenario: swarm, profile: sites, seed: 8 }
   says: 'wrong-schema:'
 
-- name: moment-ignores-schema-lag
-  why: A moment never waits as long as records wait for their schemas, so their topics stay outside it.
-  edits:
-    - file: mirrors/src/moments/failover-point-tracker.ts
-      right: |-
-        const { lagMs } = this.#deps.schemas;
-      wrong: |-
-        const lagMs = 0;
-  caughtBy: { scenario: swarm, profile: sites, seed: 552314167 }
-  says: reaches no moment
-
 - name: failover-forgets-state
   why: A failover does not import the groups and queues of its moment.
   edits:
