@@ -15,10 +15,14 @@ import { createRpcRoute } from '@relevo/base/ports';
 import type { InjectableIoPorts, RpcRoute } from '@relevo/base/ports';
 import { STRANDED_TOPIC_PREFIX } from '@relevo/domain/stranded-topics';
 import type { ClusterImage } from '@relevo/controller/image';
+import { awaitsMirrorTruncation } from '@relevo/controller/parts/mirrors';
 import type { MirrorDivergencePoint } from '@relevo/controller/parts/mirrors';
 import type { LiveTopic } from '@relevo/controller/metadata/topic-image';
 import { BatchBuilder } from '@relevo/record/batch-builder';
+import { readBatchHeader } from '@relevo/record/batch-header';
 import { decodeControlBatch } from '@relevo/record/control-batch';
+import { batchesOf } from '@relevo/record/validate';
+import type { BatchByteRange } from '@relevo/record/validate';
 import type { PartitionIo } from '@relevo/replicas/partition-io';
 import { MirrorPeersService as methods } from '@relevo/rpc/gen/cluster/mirror-peers';
 import type {
@@ -257,6 +261,25 @@ export class StrandedRecordBackup {
     );
   }
 
+  /**
+   * Another broker may have finished the truncation, and then the same offsets hold the source's
+   * records. Those have a later leader epoch, which shows even if this broker's metadata is behind.
+   */
+  #checkNotTruncated(partition: number, batches: Uint8Array): void {
+    const { mirroredTopics, topicsById } = this.#deps.image();
+    const entry = mirroredTopics.get(this.#topic.id);
+    const known = topicsById.get(this.#topic.id)?.partitions[partition]?.leaderEpoch ?? -1;
+    const isAwaited =
+      entry?.cut?.savedTopic === this.#cut.savedTopic && awaitsMirrorTruncation(entry);
+    const isLater = ({ at, complete }: BatchByteRange): boolean =>
+      complete && readBatchHeader(batches, at).partitionLeaderEpoch > known;
+    if (isAwaited && ![...batchesOf(batches)].some(isLater)) return;
+    throw new ApiError(
+      'OFFSET_NOT_AVAILABLE',
+      `topic "${this.#topic.name}" has changed during its save`,
+    );
+  }
+
   #leaderOf(topicId: Uuid | undefined, partition: number): BrokerId {
     const topic = topicId && this.#deps.image().topicsById.get(topicId);
     const leader = topic?.partitions[partition]?.leader ?? NO_BROKER;
@@ -276,7 +299,10 @@ export class StrandedRecordBackup {
         maxWaitMs: TIMEOUT_MS / 2,
         maxBytes: BATCH_BYTES,
       });
-      if (answer?.kind === 'records' && answer.batches.length > 0) return answer.batches;
+      if (answer?.kind === 'records' && answer.batches.length > 0) {
+        if (topicId === this.#topic.id) this.#checkNotTruncated(partition, answer.batches);
+        return answer.batches;
+      }
       const why = answer?.kind === 'refused' ? answer.message : 'its leader has sent nothing';
       throw new ApiError(
         'OFFSET_NOT_AVAILABLE',
