@@ -44,6 +44,7 @@ const ZSTD_MAGIC = Buffer.from('28b52ffd', 'hex');
 /** Work on the event loop yields after about this many plain bytes. A call costs as much as some more. */
 const TURN_BYTES = 1 << 20;
 const CALL_BYTES = 2048;
+const TURN_PIECES_MAX = 32;
 /** zstd compresses up to this many bytes on the event loop, in about as much time as it decompresses a turn's. */
 const ZSTD_ON_LOOP_BYTES = TURN_BYTES / 4;
 
@@ -188,10 +189,10 @@ async function zstdDecompress(bytes: Buffer, maxBytes: number): Promise<Uint8Arr
   const options = {
     info: true,
     maxOutputLength: maxBytes + 1,
-    chunkSize: Math.min(Math.max(64, expected + 1), PIECE_BYTES_MAX),
+    chunkSize: pieceBytes(expected + 1),
   };
   const isSmall = Math.max(expected, bytes.length) < TURN_BYTES;
-  const small = isSmall ? zstdDecompressInTurn(bytes, options) : undefined;
+  const small = isSmall ? zstdDecompressInTurn(bytes, expected) : undefined;
   const { buffer, engine } = (small ?? (await unzstd(bytes, options))) as unknown as Unpacked;
   // The engine lives until the next full collection, and its output should not wait for that.
   Object.assign(engine, { _outBuffer: undefined, buffers: undefined });
@@ -203,10 +204,12 @@ async function zstdDecompress(bytes: Buffer, maxBytes: number): Promise<Uint8Arr
   throw malformedCompressionError('zstd', 'bytes follow the last frame');
 }
 
-/** Returns undefined as soon as the output is more than a turn's. */
-function zstdDecompressInTurn(bytes: Buffer, options: zlib.ZstdOptions): Buffer | undefined {
+/** Returns undefined as soon as the output is more than a turn's, or far more than expected. */
+function zstdDecompressInTurn(bytes: Buffer, expected: number): Buffer | undefined {
+  const chunkSize = Math.max(zlib.constants.Z_MIN_CHUNK, expected + 1);
+  const maxOutputLength = Math.min(TURN_PIECES_MAX * chunkSize, TURN_BYTES);
   try {
-    return zlib.zstdDecompressSync(bytes, { ...options, maxOutputLength: TURN_BYTES });
+    return zlib.zstdDecompressSync(bytes, { info: true, chunkSize, maxOutputLength });
   } catch (error) {
     if (isTooLarge(error)) return undefined;
     throw error;

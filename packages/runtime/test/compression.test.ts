@@ -1,3 +1,4 @@
+import { createHook } from 'node:async_hooks';
 import { randomBytes } from 'node:crypto';
 import { constants, zstdCompressSync } from 'node:zlib';
 import * as fc from 'fast-check';
@@ -184,6 +185,22 @@ test.each([0, 1, 300, 70_000, 2 ** 18 + 1, 2 ** 20 - 1, 2 ** 20, 3_000_000])(
     }
   },
 );
+
+test('a small first frame of zstd does not split what follows into tiny pieces', async () => {
+  const frames = [300, 4 << 20].map((size) =>
+    compressionCodecs.compress('zstd', Buffer.alloc(size)),
+  );
+  const packed = Buffer.concat(await Promise.all(frames));
+  const engines = new Set();
+  let trips = 0;
+  const hook = createHook({
+    init: (id, type) => type === 'ZLIB' && engines.add(id),
+    before: (id) => engines.has(id) && trips++,
+  }).enable();
+  await compressionCodecs.decompress('zstd', packed, 8 << 20).finally(() => hook.disable());
+  expect(trips).toBeGreaterThan(0);
+  expect(trips).toBeLessThan(300);
+});
 
 test('many small batches of zstd let timers run', async () => {
   const packed = await compressionCodecs.compress('zstd', Buffer.alloc(65_536));
