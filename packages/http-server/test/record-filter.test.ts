@@ -1,4 +1,8 @@
+import * as fc from 'fast-check';
 import { expect, test } from 'vitest';
+import { BatchBuilder } from '@relevo/record/batch-builder';
+import { crc32c } from '@relevo/record/crc32c';
+import { RecordCursor } from '@relevo/record/records';
 import { compileSearchFilter } from '../src/inspection/record-filter.ts';
 import { FilterTimeoutError } from '../src/inspection/throttled-partition-scanner.ts';
 
@@ -74,4 +78,26 @@ test.each([
   [{ cel: `typedKey == "${UUID}"` }, UUID, true],
 ])('%j and the binary key %s: %s', async (filter, key, expected) => {
   expect(await matches(filter, { key: hex(key) })).toBe(expected);
+});
+
+test('the search of stored bytes passes over no match, and over every key that lacks the text', async () => {
+  const word = fc.string({ unit: fc.constantFrom('x', 'y'), maxLength: 4 });
+  const padding = fc.constantFrom('', 'z'.repeat(70));
+  const part = fc.tuple(padding, word).map((both) => both.join(''));
+  const records = fc.array(fc.tuple(fc.option(part), part), { minLength: 1 });
+  const property = fc.asyncProperty(records, part, async (stored, wanted) => {
+    fc.pre(wanted !== '');
+    const builder = new BatchBuilder();
+    for (const [key, value] of stored) builder.append(key, value, [], 0);
+    const cursor = new RecordCursor(builder.build({}, crc32c));
+    const byKey = await compileSearchFilter({ key: wanted, ignoreCase: false });
+    const byText = await compileSearchFilter({ text: wanted, ignoreCase: false });
+    for (const [key, value] of stored) {
+      cursor.next();
+      const isInKey = key?.includes(wanted) ?? false;
+      expect(byKey.isCandidate(cursor)).toBe(isInKey);
+      if (isInKey || value.includes(wanted)) expect(byText.isCandidate(cursor)).toBe(true);
+    }
+  });
+  await fc.assert(property);
 });

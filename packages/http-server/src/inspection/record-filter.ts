@@ -1,5 +1,6 @@
 /** Decides whether a record is a match of a search. */
 import { Buffer } from 'node:buffer';
+import { defined } from '@relevo/base/assert';
 import { bytesEqual, utf8Decode, utf8Encode } from '@relevo/base/bytes';
 import { guessTypedKey, typedKeyOf } from '@relevo/domain/typed-key';
 import type { SearchFilter } from '@relevo/node/peers/calls/search';
@@ -14,6 +15,8 @@ const BACKSLASH = 0x5c;
 const ESCAPE = /\\(?:u[\da-fA-F]{4}|["\\/bfnrt])/g;
 /** The characters that JSON can write with an escape other than `\u`. */
 const SHORTLY_ESCAPED = /["\\/\b\f\n\r\t]/;
+/** Up to this length, a loop searches a key sooner than a native call begins. */
+const SHORT_KEY_BYTES = 64;
 const INTEGER_OR_UUID = /^(-?\d{1,19}|[\da-f-]{36})$/;
 
 export interface RecordMatcher extends Pick<RecordScanVisitor, 'guard' | 'isCandidate'> {
@@ -92,15 +95,16 @@ function containing(text: string | undefined, ignoreCase: boolean): Test {
 /** What the stored form of `text` contains if JSON has escaped any of its characters. */
 const escapeIn = (text: string): Buffer => Buffer.from(SHORTLY_ESCAPED.test(text) ? '\\' : '\\u');
 
-const includes = (bytes: Uint8Array, wanted: Buffer): boolean => asBuffer(bytes).includes(wanted);
-const asBuffer = ({ buffer, byteOffset, length }: Uint8Array): Buffer =>
-  Buffer.from(buffer, byteOffset, length);
+const indexOf = (bytes: Uint8Array, wanted: Buffer, from = 0): number =>
+  Buffer.prototype.indexOf.call(bytes, wanted, from);
+const includes = (bytes: Uint8Array, wanted: Buffer): boolean => indexOf(bytes, wanted) >= 0;
 
 /** Rules out the stored records that cannot match `key` or `text`, before they are taken from their batch. */
 function candidateTest({ key, text, ignoreCase }: SearchFilter): RecordTest | undefined {
   const wanted = key ?? (ignoreCase ? undefined : text);
   if (wanted === undefined) return undefined;
-  const [hasWanted, hasEscape] = [inRecord(Buffer.from(wanted)), inRecord(escapeIn(wanted))];
+  const has = key === undefined ? inRecord : inKey;
+  const [hasWanted, hasEscape] = [has(Buffer.from(wanted)), has(escapeIn(wanted))];
   const isTypedKey = key === undefined ? typedKeyContaining(text) : equalTo(key);
   const mayBeTyped = /^[\da-f-]+$/i.test(wanted);
   return (cursor) =>
@@ -113,9 +117,22 @@ function inRecord(wanted: Buffer): RecordTest {
   let hit = -1;
   return (cursor) => {
     if (cursor !== searched || (hit >= 0 && hit < cursor.start))
-      hit = asBuffer(cursor.bytes).indexOf(wanted, cursor.start);
+      hit = indexOf(cursor.bytes, wanted, cursor.start);
     searched = cursor;
     return hit >= 0 && hit < cursor.end;
+  };
+}
+
+function inKey(wanted: Buffer): RecordTest {
+  return (cursor) => {
+    const { bytes, keyAt, keyLength } = cursor;
+    if (keyLength > SHORT_KEY_BYTES) return includes(defined(cursor.key, 'the key'), wanted);
+    for (let at = keyAt; at + wanted.length <= keyAt + keyLength; at++) {
+      let equal = 0;
+      while (equal < wanted.length && bytes[at + equal] === wanted[equal]) equal++;
+      if (equal === wanted.length) return true;
+    }
+    return false;
   };
 }
 
