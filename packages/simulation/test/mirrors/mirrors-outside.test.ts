@@ -90,6 +90,32 @@ test('the first schema of a source is here before a moment that needs it', () =>
     expect(await target.admin.schemas.get({ id })).toMatchObject({ subject: 't-value' });
   }));
 
+test('a topic whose records wait for their schemas comes into the moment over a slow link', () =>
+  mirrored(async (stage) => {
+    const { source, target, world } = stage;
+    for (const here of target.cluster.hosts)
+      for (const there of source.cluster.hosts) {
+        world.network.setDistance(here, there, 400);
+        world.network.setDistance(there, here, 400);
+      }
+    const { id } = await source.admin.schemas.register({
+      subject: 't-value',
+      type: 'AVRO',
+      text: '"int"',
+    });
+    await source.create('other', {});
+    await stage.create();
+    await world.sleep(20_000);
+    await source.create('t', {});
+    for (let round = 0; round < 120; round++) {
+      await source.producer.send({ topic: 't', value: Uint8Array.of(0, 0, 0, 0, id, 2) });
+      await world.sleep(500);
+    }
+    stage.separate();
+    const copies = await stage.mirrors.failover('old');
+    expect(copies.map(({ handover }) => handover.moment.isExact)).toEqual([true, true]);
+  }));
+
 test('a mirror of an older source hands out no low schema id, and its promotion asks for the flag', () =>
   mirrored(
     async (stage) => {

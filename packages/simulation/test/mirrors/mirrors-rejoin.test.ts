@@ -1,5 +1,6 @@
 /** A rejoin does what its plan says, and removes nothing that it has not saved or named. */
-import { expect, test } from 'vitest';
+import { StrandedRecordBackup } from '@relevo/mirrors/handover/stranded-records';
+import { expect, onTestFinished, test, vi } from 'vitest';
 import { numbers, TIERED } from '../stages/archive-stage.ts';
 import { mirrored, MirrorStage } from '../stages/mirrors-stage.ts';
 
@@ -101,6 +102,26 @@ test('records that are copied again for an open transaction are planned and save
     expect(topics).toContainEqual({ name: 't', partitions: 1, lag: 7 });
     expect(await east.read(savedIn(warnings))).toEqual(numbers(10, 15));
     expect(await east.read((await back.untilCopied('t')).handover.savedTopic)).toEqual([-1]);
+  }));
+
+test("a save that goes on after the truncation does not take the new site's records for lost ones", () =>
+  mirrored(async (stage) => {
+    const { source: east, target: west } = stage;
+    const saves = vi.spyOn(StrandedRecordBackup.prototype, 'save');
+    onTestFinished(() => saves.mockRestore());
+    const { back, rejoin } = await follow(stage, {});
+    await failOver(stage, async () => {
+      await east.write('t', 10, 12);
+      const end = await stage.openTransaction('t', 'aborted');
+      await end(false);
+      await west.write('t', 20, 30);
+    });
+    await rejoin(EXECUTE);
+    const { savedTopic } = (await back.untilCopied('t')).handover;
+    const last = saves.mock.contexts.findLastIndex((one) => one.savedTopic === savedTopic);
+    const late = saves.mock.contexts[last].save(...saves.mock.calls[last]);
+    await expect(late).rejects.toThrow('has changed during its save');
+    expect(await east.read(savedTopic)).toEqual([10, 11]);
   }));
 
 test.each([0, 3])('an old site names what has expired, and saves %i later records', (later) =>
