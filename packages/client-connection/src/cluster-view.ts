@@ -154,7 +154,7 @@ export class ClusterView {
 
   /** Applies an answer to GetMetadata. `full`: all topics were requested. */
   applyMetadata(metadata: ClusterMetadata, full: boolean): ClusterViewChange {
-    // Ignore metadata from another cluster. Brokers of older releases do not check our cluster id.
+    // Ignore metadata from another cluster.
     if (this.clusterId !== '' && ![this.clusterId, ''].includes(metadata.clusterId))
       return NO_CLUSTER_VIEW_CHANGE;
     const known = metadata.topics.filter(({ error, topicId }) => error === 0 && topicId !== '');

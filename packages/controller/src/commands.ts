@@ -333,7 +333,7 @@ export interface ReportOfflineReplicas extends BrokerIdAndEpoch {
     readonly mayLack: boolean;
     /**
      * For a report of a truncated log (`mayLack`), the leader epoch in which the broker made it.
-     * The report is ignored if the epoch has changed since. Older brokers do not send this field.
+     * The report is ignored if the epoch has changed since.
      */
     readonly leaderEpoch?: LeaderEpoch | undefined;
   }[];

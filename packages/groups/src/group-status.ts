@@ -241,8 +241,7 @@ export class GroupStatusCalculator {
       for (const at of partitions) {
         const { topic, partition, log, lag, memberId, assignedMs } = at;
         if (log === undefined || lag === 0) continue;
-        // `assignedMs` is 0 if an older coordinator does not know when the member got the
-        // partition.
+        // `assignedMs` is 0 if the coordinator does not know when the member got the partition.
         const isLongOwned = memberId !== undefined && assignedMs > 0 && assignedMs <= longAgoMs;
         if (lag !== undefined) {
           positions.set(at, { topic, partition, offset: log.highWatermark - lag });

@@ -57,7 +57,7 @@ interface Attempt {
 }
 
 export class GrpcConnection {
-  /** The peer's node name, from a response header. Older releases do not send that header. */
+  /** The peer's node name, from a response header. */
   confirmedNode: string | undefined;
   readonly #address: string;
   readonly #peer: HostPort;

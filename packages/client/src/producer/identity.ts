@@ -125,7 +125,6 @@ export class ProducerIdRequester {
     const { initProducerId } = ProduceService;
     const made = await this.#metadata.anyBroker.call(
       initProducerId,
-      // Send -1 explicitly, because old brokers read a missing field as producer id 0.
       initProducerIdRequest({
         producerId: -1,
         producerEpoch: -1,

@@ -32,7 +32,7 @@ export interface StoredJobWindow {
 export interface StoredDelayedJobsPage {
   readonly page: number;
   readonly jobs: Uint8Array;
-  /** The lengths of the jobs' back-offs. Older brokers drop them. */
+  /** The lengths of the jobs' back-offs. Pages that were stored before 0.5 lack them. */
   readonly delays?: Uint8Array | undefined;
 }
 

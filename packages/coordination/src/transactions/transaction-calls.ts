@@ -83,7 +83,7 @@ export interface TransactionCoordinatorCalls {
   endTransaction: [EndTransaction, ProducerIdentity];
   /**
    * Aborts a transaction for an operator. `isCut` also fences the producer id permanently; mirrors
-   * set it before they truncate that producer's records. Older coordinators ignore `isCut`.
+   * set it before they truncate that producer's records.
    */
   abortTransaction: [
     OfTransaction & { readonly isCut?: boolean | undefined },

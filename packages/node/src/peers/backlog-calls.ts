@@ -31,7 +31,7 @@ export interface PartitionBoundsAndFirstUnread extends Omit<PartitionBacklogQuer
   readonly recordOffset?: number | undefined;
   /**
    * The offset from which the log has no gaps and no transactions, so that a difference of offsets
-   * is a number of records. Older brokers do not send it.
+   * is a number of records.
    */
   readonly contiguousFrom?: number | undefined;
   /** Compaction may have removed tombstones below this offset. Undefined if it has removed none. */

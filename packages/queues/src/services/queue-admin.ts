@@ -15,7 +15,7 @@ import type {
 import { checkGroupId, unknownGroupError } from '@relevo/coordination/groups/heartbeat-checks';
 import type { ShareGroupDescription } from '@relevo/coordination/groups/share-calls';
 import type { FailedJob } from '@relevo/coordination/shares/share-calls';
-import { FINISHED_JOB_STATES, LISTABLE_OR_DELETED_STATES } from '@relevo/domain/queue-headers';
+import { LISTABLE_OR_DELETED_STATES } from '@relevo/domain/queue-headers';
 import { healthReportWithoutForbiddenTopics } from '@relevo/domain/reader-report';
 import { deleteRedriveGroupOf } from '@relevo/groups/redrive-groups';
 import { OffsetResetPlanner, checkOffsetResetPlans } from '@relevo/groups/reset-planner';
@@ -311,8 +311,6 @@ export class QueueAdmin {
         `the state must be one of ${LISTABLE_OR_DELETED_STATES.join(', ')}`,
       );
     const at = await this.#authorizePartitionAccess(caller, request);
-    if (from > 0 || state === 'deleted' || FINISHED_JOB_STATES.some((one) => one === state)) {
-    }
     return this.#deps.shares.peek(group, at, limit, { state, from });
   }
 
