@@ -4,6 +4,7 @@
  */
 import { GRPC_FRAME_HEADER_BYTES } from './grpc-frame.ts';
 import { noteReceived } from './received-bytes.ts';
+import { freeSpentReads } from './spent-reads.ts';
 
 const NONE: readonly Buffer[] = [];
 
@@ -41,6 +42,7 @@ export class GrpcMessageReader {
       this.#piecesBytes += data.length;
       if (this.#piecesBytes < this.#neededBytes) return NONE;
       bytes = Buffer.concat(this.#pieces, this.#piecesBytes);
+      freeSpentReads(this.#pieces);
       this.#pieces = [];
     }
     let handedOver: Buffer[] | undefined;

@@ -38,3 +38,39 @@ test('the header tells how much is missing, or that it is too much', () => {
     '101 vs 100',
   );
 });
+
+test('reads that a message has used up are freed, and none that another message needs', async () => {
+  let freed = 0;
+  const bodies = fc.array(fc.string({ unit: 'grapheme-ascii', maxLength: 100, size: 'max' }));
+  const sizes = (max) => fc.array(fc.integer({ min: 1, max }), { minLength: 1 });
+  const next = (cycle) => cycle[cycle.push(cycle.shift()) - 1];
+  const check = (calls, frameSizes, readSizes, turns) => {
+    const rests = calls.map((messages) => Buffer.concat(messages.map((each) => framed(each))));
+    // For each byte of the connection: its value, and the call that it belongs to, unless it is of a frame's header.
+    const wire = [];
+    while (rests.some(({ length }) => length > 0)) {
+      const call = (next(turns) === 1 && rests[1].length > 0) || rests[0].length === 0 ? 1 : 0;
+      const frame = rests[call].subarray(0, next(frameSizes));
+      rests[call] = rests[call].subarray(frame.length);
+      wire.push(...Array.from({ length: 9 }, () => [0]), ...[...frame].map((byte) => [byte, call]));
+    }
+    const got = calls.map(() => []);
+    const readers = got.map((own) => new GrpcMessageReader(100, (message) => own.push(message)));
+    const reads = [];
+    while (wire.length > 0) {
+      const bytes = wire.splice(0, next(readSizes));
+      const read = Uint8Array.from(bytes, ([byte]) => byte).buffer;
+      reads.push(read);
+      for (let at = 0, end = 1; at < bytes.length; end++) {
+        const [, call] = bytes[at];
+        if (end < bytes.length && bytes[end][1] === call) continue;
+        readers[call]?.write(Buffer.from(read, at, end - at));
+        at = end;
+      }
+    }
+    expect(got.map((own) => own.map(String))).toEqual(calls);
+    freed += reads.filter(({ detached }) => detached).length;
+  };
+  await fc.assert(fc.property(fc.tuple(bodies, bodies), sizes(20), sizes(50), sizes(5), check));
+  expect(freed).toBeGreaterThan(100);
+});

@@ -355,6 +355,23 @@ describe('streams', () => {
     expect(stream.queuedBytes()).toBe(0);
   });
 
+  test('large messages on one connection arrive whole, and their reads are freed at once', async () => {
+    const freed = vi.spyOn(ArrayBuffer.prototype, 'transfer');
+    onTestFinished(() => freed.mockRestore());
+    const channel = await serve(...echoRoutes);
+    const echoes = ['a', 'b'].map(async (name) => {
+      const events = new Recorder<string>();
+      const stream = channel.open(echoStream, events);
+      const texts = [10, 2_000_000, 10, 300_000].map((size) => name.repeat(size));
+      for (const text of texts) stream.send(text);
+      stream.end();
+      await events.ended;
+      expect(events.messages.join() === texts.join()).toBe(true);
+    });
+    await Promise.all(echoes);
+    expect(freed.mock.calls.length).toBeGreaterThan(10);
+  });
+
   test('open, cancel and resume never call a handler synchronously', async () => {
     const channel = await serve(...echoRoutes);
     const events = new Recorder<string>();
