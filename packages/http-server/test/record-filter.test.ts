@@ -101,3 +101,20 @@ test('the search of stored bytes passes over no match, and over every key that l
   });
   await fc.assert(property);
 });
+
+test('the search of stored bytes finds a text however JSON has escaped it', async () => {
+  const spellings = { x: ['x', '\\u0078'], '"': ['\\"', '\\u0022'], '/': ['/', '\\/'] };
+  const character = fc.tuple(fc.constantFrom(...Object.keys(spellings)), fc.constantFrom(0, 0, 1));
+  const property = fc.asyncProperty(fc.array(character, { minLength: 1 }), async (characters) => {
+    const text = characters.map(([plain]) => plain).join('');
+    const stored = `"${characters.map(([plain, at]) => spellings[plain][at]).join('')}"`;
+    const builder = new BatchBuilder();
+    builder.append(null, stored, [], 0);
+    builder.append(null, String.raw`"y\ny"`, [], 0);
+    const cursor = new RecordCursor(builder.build({}, crc32c));
+    const { isCandidate } = await compileSearchFilter({ text, ignoreCase: false });
+    expect(cursor.next() && isCandidate(cursor)).toBe(true);
+    if (text.includes('x')) expect(cursor.next() && isCandidate(cursor)).toBe(false);
+  });
+  await fc.assert(property);
+});

@@ -105,10 +105,15 @@ function candidateTest({ key, text, ignoreCase }: SearchFilter): RecordTest | un
   if (wanted === undefined) return undefined;
   const has = key === undefined ? inRecord : inKey;
   const [hasWanted, hasEscape] = [has(Buffer.from(wanted)), has(escapeIn(wanted))];
+  // Only `\u` can hide the characters that have no short escape.
+  const [plain = ''] = wanted.split(SHORTLY_ESCAPED).toSorted((a, b) => b.length - a.length);
+  const [hasPlain, hasCodeEscape] = [has(Buffer.from(plain)), has(escapeIn(plain))];
   const isTypedKey = key === undefined ? typedKeyContaining(text) : equalTo(key);
   const mayBeTyped = /^[\da-f-]+$/i.test(wanted);
   return (cursor) =>
-    hasWanted(cursor) || hasEscape(cursor) || (mayBeTyped && isTypedKey(cursor.key ?? undefined));
+    hasWanted(cursor) ||
+    (hasEscape(cursor) && (hasPlain(cursor) || hasCodeEscape(cursor))) ||
+    (mayBeTyped && isTypedKey(cursor.key ?? undefined));
 }
 
 /** Whether `wanted` begins in the cursor's record. One search up to the next hit answers for all records before that. */
