@@ -113,8 +113,9 @@ await serve({
     return rateSince(startMs, sent);
   },
 
-  /** Joining and leaving the group do not count. */
-  async read({ topic, records }) {
+  /** Joining and leaving the group do not count. `keptObjects` stand for an application's heap. */
+  async read({ topic, records, keptObjects = 0 }) {
+    globalThis.kept = Array.from({ length: keptObjects }, (_, id) => ({ id, name: `order-${id}` }));
     let [count, startMs, rate] = [0, 0, undefined];
     await driver.read(topic, ({ length }) => {
       if (length !== value.length) throw new Error(`record ${count} has ${length} bytes`);

@@ -1,7 +1,8 @@
-/** With @platformatic/kafka, which has no share groups. */
+/** With @platformatic/kafka, apart from jobs. */
 import { randomUUID } from 'node:crypto';
 import { createRequire } from 'node:module';
 import { counting, inCalls } from '../orders.mjs';
+import { acceptJobs } from './share-consumer.mjs';
 
 export async function connect({ kafkaClient, kafka }) {
   const library = createRequire(`${kafkaClient}/`).resolve('@platformatic/kafka');
@@ -35,6 +36,7 @@ export async function connect({ kafkaClient, kafka }) {
       inCalls(orders, perCall, (some) => producer.send(request(topic, some))),
     read: read(false),
     groups: read(true),
+    jobs: (load) => acceptJobs(kafka[0], load),
     transactions: ({ topic, orders, perCall }) =>
       inCalls(orders, perCall, async (some) => {
         const transaction = await transactional.beginTransaction();
