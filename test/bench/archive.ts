@@ -137,6 +137,7 @@ async function points(stage: Stage): Promise<Prepared> {
     topic: 'wide',
     partitions: sized(1000),
     seconds: values.quick ? 0.2 : 20,
+    perS: 3000,
   };
   await create(order.topic, {}, order.partitions);
   const producer = stage.startNode(join(import.meta.dirname, 'peers/steady-producer.ts'), ROOT);
