@@ -1,6 +1,7 @@
 import { GrpcMessageReader } from '@relevo/runtime/grpc-reader';
 import * as fc from 'fast-check';
 import { expect, test } from 'vitest';
+import { holdLargeHeap } from './large-heap.ts';
 
 function framed(body, flag = 0) {
   const header = Buffer.of(flag, 0, 0, 0, 0);
@@ -40,6 +41,7 @@ test('the header tells how much is missing, or that it is too much', () => {
 });
 
 test('reads that a message has used up are freed, and none that another message needs', async () => {
+  holdLargeHeap();
   let freed = 0;
   const bodies = fc.array(fc.string({ unit: 'grapheme-ascii', maxLength: 100, size: 'max' }));
   const sizes = (max) => fc.array(fc.integer({ min: 1, max }), { minLength: 1 });

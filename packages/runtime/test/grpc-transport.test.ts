@@ -29,6 +29,7 @@ import {
 } from '@relevo/runtime/grpc-options';
 import { GrpcTransport } from '@relevo/runtime/grpc-transport';
 import { afterEach, describe, expect, onTestFinished, test, vi } from 'vitest';
+import { holdLargeHeap } from './large-heap.ts';
 import { echo, echoStream, textCodec } from './transport-peer.ts';
 
 const LOCAL = '127.0.0.1:0';
@@ -356,6 +357,7 @@ describe('streams', () => {
   });
 
   test('large messages on one connection arrive whole, and their reads are freed at once', async () => {
+    holdLargeHeap();
     const freed = vi.spyOn(ArrayBuffer.prototype, 'transfer');
     onTestFinished(() => freed.mockRestore());
     const channel = await serve(...echoRoutes);
